@@ -15,7 +15,7 @@ use crate::{
     copy::CopyContext,
     notice::NoticeList,
     order::{GroupPast, OrderedRun},
-    state::{CurrentState, positions},
+    state::{CurrentState, committed_offsets, positions},
     stored_json::StoredJson,
 };
 
@@ -116,7 +116,7 @@ impl GroupTracker {
         self.begin(checkpoint, now).await;
 
         // Such a sink saves its first batch in advance, and an empty topic has none.
-        if now.span.ends().values().all(|end| *end == 0) {
+        if now.span.is_new() {
             self.unsaved_log = None;
         }
         Ok(())
@@ -182,12 +182,10 @@ impl GroupTracker {
         };
 
         // A refusal of the broker, as for a deleted topic, must not be reported as one of the store.
-        let offsets: GroupOffsets = positions(topic, &self.group)
+        let positions = positions(topic, &self.group)
             .await
-            .map_err(|fault| fault.with_kind(FaultKind::Unavailable))?
-            .into_iter()
-            .map(|(id, position)| (id, position.next - position.missed))
-            .collect();
+            .map_err(|fault| fault.with_kind(FaultKind::Unavailable))?;
+        let offsets = committed_offsets(&positions);
         if offsets == own.committed || !offsets.values().any(|next| *next > 0) {
             return Ok(());
         }

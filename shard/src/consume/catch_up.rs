@@ -8,7 +8,10 @@ use geoclaim_consumer::Bookmarks;
 use super::{
     live::LiveSelection, parts::JobParts, plan::Step, shared_group::OtherBookmarks, start::RunStart,
 };
-use crate::{order::OrderedRun, state::CurrentState};
+use crate::{
+    order::OrderedRun,
+    state::{CurrentState, committed_offset},
+};
 
 /// Time between two looks at the bookmarks, which needs no request.
 const BOOKMARK_INTERVAL: Duration = Duration::from_millis(100);
@@ -134,7 +137,7 @@ async fn wait_for_group(
                         .positions()
                         .await?
                         .get(&id)
-                        .is_some_and(|position| position.next - position.missed >= end);
+                        .is_some_and(|position| committed_offset(position) >= end);
 
                     if is_read && order.has_selection(id).await? {
                         break;

@@ -246,7 +246,7 @@ impl RunStart {
 
         Ok(match records_behind(&bookmarks, &target, PATIENCE).await? {
             Some(records) => records > 0,
-            None => target.span.offsets.values().any(|range| range.end > 0),
+            None => !target.span.is_new(),
         })
     }
 }

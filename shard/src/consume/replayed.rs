@@ -6,7 +6,11 @@ use geoclaim_common::{Fault, stream::ReplayFrom};
 use geoclaim_consumer::sink::Features;
 
 use crate::{
-    Connection, base::worker::Worker, copy::CopyContext, state::CurrentState, topics::blocking,
+    Connection,
+    base::worker::Worker,
+    copy::CopyContext,
+    state::{CurrentState, starts_of},
+    topics::blocking,
 };
 
 /// Returns the features near the areas before a replay of `group`. If the topic no longer has that
@@ -70,8 +74,6 @@ fn first_offsets(
     if let Some(directory) = location.directory() {
         return Ok([(0, directory.open(topic)?.begin(from)?)].into());
     }
-    Ok(location.positions(topic, group)?()?
-        .into_iter()
-        .map(|(id, position)| (id, position.next))
-        .collect())
+    let positions = location.positions(topic, group)?()?;
+    Ok(starts_of(&positions))
 }

@@ -7,7 +7,7 @@
 
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, telemetry};
+use geoclaim_common::{Fault, FaultKind, kafka::KafkaSettings, telemetry};
 use geoclaim_consumer::areas::AreaSet;
 use tokio::sync::Mutex;
 
@@ -16,8 +16,9 @@ use crate::{
     CopyGap, Notice,
     state::{
         CurrentState, StateWatch,
-        route::{TopicRoute, deleted_topic},
+        route::{LAG_PAUSE, TopicRoute, deleted_topic},
     },
+    topics::wait_for_transactions,
 };
 
 /// Time between two looks of a job that lists the folder only for this.
@@ -173,8 +174,20 @@ impl RouteWatch {
         pending().await
     }
 
+    /// Waits for the router and for open transactions, as a job with an end does first. Returns the
+    /// fault for a transaction that has stayed open.
+    pub(super) async fn wait_for_writers(
+        &self,
+        kafka: &KafkaSettings,
+    ) -> Result<Option<Fault>, Fault> {
+        let notices = &self.status.notices;
+        self.wait_for_router(LAG_PAUSE, |notice| notices.give(notice))
+            .await;
+        wait_for_transactions(kafka, self.status.connection.topic_name(), notices).await
+    }
+
     /// Waits until the router has passed the present end of its source, and shows whether it has.
-    pub(super) async fn wait_for_router(&self, pause: Duration, notify: impl Fn(Notice)) {
+    async fn wait_for_router(&self, pause: Duration, notify: impl Fn(Notice)) {
         let Some(route) = self.last.lock().await.route.clone() else {
             return;
         };

@@ -27,8 +27,8 @@ use crate::{
     notice::NoticeList,
     route::{PLACEHOLDER, RouteSource, Router, RouterPulse, RouterRun, topics_of},
     sink::SinkUrl,
-    state::route::{LAG_PAUSE, offset_label},
-    topics::{blocking, wait_for_transactions},
+    state::route::offset_label,
+    topics::blocking,
 };
 
 /// Size of a fetch from one partition, in bytes. A batch that is cut off at its end is fetched again, so it holds many.
@@ -272,14 +272,7 @@ impl OpenRouter {
     ) -> Result<bool, Fault> {
         let mut open_transaction = None;
         if self.job.until_end {
-            let source = &self.router.source;
-            let topic = source.connection.topic_name();
-            let waiting = async {
-                self.route
-                    .wait_for_router(LAG_PAUSE, |notice| source.notices.give(notice))
-                    .await;
-                wait_for_transactions(&source.kafka, topic, &source.notices).await
-            };
+            let waiting = self.route.wait_for_writers(&self.router.source.kafka);
             open_transaction = tokio::select! {
                 open = waiting => open?,
                 () = shutdown.clone() => return Ok(false),

@@ -184,15 +184,7 @@ impl SinkJob {
         if let Some(topic) = &self.parts.input.kafka
             && self.parts.has_end()
         {
-            let notices = &self.parts.status.notices;
-            let waiting = async {
-                let pause = crate::state::route::LAG_PAUSE;
-                self.parts
-                    .route
-                    .wait_for_router(pause, |notice| notices.give(notice))
-                    .await;
-                crate::topics::wait_for_transactions(topic.kafka(), topic.name(), notices).await
-            };
+            let waiting = self.parts.route.wait_for_writers(topic.kafka());
             let open_transaction = tokio::select! {
                 outcome = waiting => outcome?,
                 () = control.stopped() => return Ok(()),
@@ -333,7 +325,7 @@ impl SinkJob {
                 let state = if std::mem::take(&mut is_first) {
                     start.state.again().await?
                 } else {
-                    CurrentState::find(&parts.job.connection, &parts.context.store).await?
+                    parts.context.current_state().await?
                 };
                 let state = parts.context.with_release(state).await?;
                 let facts = start.later_facts(parts, &state, None).await?;
@@ -369,7 +361,7 @@ impl SinkJob {
     /// Prepares the next run.
     async fn prepare(&self) -> Result<(RunStart, Step), Fault> {
         let parts = &self.parts;
-        let state = CurrentState::find(&parts.job.connection, &parts.context.store).await?;
+        let state = parts.context.current_state().await?;
         #[cfg(feature = "kafka")]
         parts
             .route

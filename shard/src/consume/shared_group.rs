@@ -9,7 +9,7 @@ use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_consumer::Bookmarks;
 
 use super::parts::JobParts;
-use crate::state::CurrentState;
+use crate::state::{CurrentState, committed_offset};
 
 /// Time that a member needs to notice a restore, to join its group again, and to store a bookmark.
 const CATCHING_UP: Duration = Duration::from_secs(15);
@@ -71,9 +71,7 @@ pub(super) async fn is_group_shared(
         .iter_mut()
         .filter(|(id, _)| stuck_partitions.contains(id))
     {
-        let committed = group
-            .get(id)
-            .map_or(0, |position| position.next - position.missed);
+        let committed = group.get(id).map_or(0, committed_offset);
         if bookmarks.reached(*id) != other.next || committed <= other.next {
             continue;
         }

@@ -24,10 +24,8 @@ use crate::{
     Shortfall,
     copy::{CopyStamp, RegionalCopy},
     order::Resumption,
-    state::CurrentState,
+    state::{CurrentState, GroupPositions, committed_offset, committed_offsets, starts_of},
 };
-
-type Positions = BTreeMap<i32, GroupPosition>;
 
 /// State of the topic, the group and the sink at the start of a run.
 pub(super) struct RunStart {
@@ -42,9 +40,9 @@ pub(super) struct RunStart {
     /// Notices deleted records for a sink that has no bookmarks.
     pub(super) gaps: Option<Arc<Resumption>>,
     /// Where the run starts in each partition.
-    pub(super) positions: Positions,
+    pub(super) positions: GroupPositions,
     /// Where the group was at that time.
-    pub(super) group_positions: Positions,
+    pub(super) group_positions: GroupPositions,
     /// Where a start from the state begins the partitions without an offset.
     pub(super) state_offsets: BTreeMap<i32, i64>,
 }
@@ -60,8 +58,8 @@ impl RunStart {
             bookmarks: None,
             cause: None,
             gaps: None,
-            positions: Positions::new(),
-            group_positions: Positions::new(),
+            positions: GroupPositions::new(),
+            group_positions: GroupPositions::new(),
             state_offsets: BTreeMap::new(),
         };
         match &parts.kind {
@@ -117,9 +115,8 @@ impl RunStart {
             }
             if job.replay.is_none() {
                 for (partition, position) in &mut start.positions {
-                    let next = bookmarks.next(*partition, position.next - position.missed);
-                    position.next = next.clamp(position.start, position.end);
-                    position.missed = (position.start - next).max(0);
+                    let next = bookmarks.next(*partition, committed_offset(position));
+                    *position = GroupPosition::of(next, &(position.start..position.end));
                 }
             }
             start.bookmarks = Some(Arc::new(bookmarks));
@@ -210,12 +207,7 @@ impl RunStart {
         if !self.state_kind.is_kept() {
             None
         } else if self.has_offsets() {
-            Some(
-                self.group_positions
-                    .iter()
-                    .map(|(id, position)| (*id, position.next - position.missed))
-                    .collect(),
-            )
+            Some(committed_offsets(&self.group_positions))
         } else {
             tracker.lock().await.saved_offsets().cloned()
         }
@@ -223,10 +215,7 @@ impl RunStart {
 
     /// Returns the offset at which the run starts in each partition.
     pub(super) fn next(&self) -> BTreeMap<i32, i64> {
-        self.positions
-            .iter()
-            .map(|(id, position)| (*id, position.next))
-            .collect()
+        starts_of(&self.positions)
     }
 
     /// Returns whether the copy records its runs and its failures, for a comparison with the state.
@@ -292,7 +281,7 @@ impl RunStart {
 async fn open_bookmarks(
     parts: &JobParts,
     state: &CurrentState,
-    group: &Positions,
+    group: &GroupPositions,
 ) -> Result<Option<(Bookmarks, Shortfall)>, Fault> {
     let job = &parts.job;
     let sink = &parts.context.sink;
@@ -330,7 +319,7 @@ async fn open_bookmarks(
         {
             group
                 .iter()
-                .map(|(id, position)| (*id, 0..position.next - position.missed))
+                .map(|(id, position)| (*id, 0..committed_offset(position)))
                 .collect()
         }
         Shortfall::NoBookmarks if is_filled => Vec::new(),

@@ -14,7 +14,7 @@ use std::{
 use geoclaim_common::{
     Fault, FaultKind,
     clock::Stopwatch,
-    stream::{GroupPosition, GroupProgress},
+    stream::GroupProgress,
     telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
 };
 use geoclaim_consumer::{ConsumeCounters, ConsumeReport};
@@ -26,6 +26,7 @@ use crate::{
     notice::NoticeList,
     order::{OrderedRun, UncommittedOffsets},
     sink::SinkUrl,
+    state::GroupPositions,
 };
 pub(super) use tables::{TableJobStatus, TableStatuses};
 
@@ -336,7 +337,7 @@ impl ConsumeStatus {
     }
 
     /// Reads the position of the job in each partition.
-    pub(super) async fn positions(&self) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
+    pub(super) async fn positions(&self) -> Result<GroupPositions, Fault> {
         let mut positions = crate::state::positions(&self.connection, &self.group).await?;
         if let Some(uncommitted) = &self.uncommitted {
             uncommitted.apply_to(&mut positions);

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     CopyGap,
     copy::{CopyStamp, LoadEnd, LoadKind, RegionalCopy},
-    state::CurrentState,
+    state::{CurrentState, committed_offset},
     topics::blocking,
 };
 
@@ -138,7 +138,7 @@ impl JobParts {
 
         // The cleaning of a local directory keeps the records that a group has not read.
         if has_changed && self.input.topic_id.is_some() && self.job.replay.is_none() {
-            let state = CurrentState::find(&self.job.connection, &self.context.store).await?;
+            let state = self.context.current_state().await?;
             if let Some(bookmarks) = self.context.bookmarks(&state).await? {
                 // A local topic has only the partition 0.
                 self.commit([(0, bookmarks.reached(0))].into()).await;
@@ -159,7 +159,7 @@ impl JobParts {
             start
                 .positions
                 .get(id)
-                .is_none_or(|position| position.next - position.missed != *next)
+                .is_none_or(|position| committed_offset(position) != *next)
         });
         self.commit(next).await;
         // Only an output of envelopes loses the features whose deletions have expired.
@@ -242,9 +242,8 @@ impl JobParts {
         let connection = self.job.connection.clone();
         let group = self.status.group.clone();
         if let Err(fault) = blocking(move || {
-            connection
-                .place()
-                .commit(connection.topic_name(), &group, &offsets)
+            let host = connection.place().host()?;
+            host.commit(connection.topic_name(), &group, &offsets)
         })
         .await
         {
@@ -341,9 +340,10 @@ impl JobParts {
 
         let pruning = async {
             let connection = self.job.connection.clone();
-            let age = blocking(move || connection.place().earliest(connection.topic_name()))
-                .await?
-                .map(|time| SystemClock.now().since(time));
+            let age =
+                blocking(move || connection.place().host()?.earliest(connection.topic_name()))
+                    .await?
+                    .map(|time| SystemClock.now().since(time));
             // An event can come again while the topic has its record, or as a redriven dead letter.
             let min_age = age.unwrap_or_default().max(LEDGER_AGE) + Duration::from_secs(DAY);
             let age = min_age.max(retention.unwrap_or_default());

@@ -264,7 +264,7 @@ async fn verify(
 
 /// Returns the state to compare with, or refuses an incomplete one. Waits for the router of a regional topic.
 pub(super) async fn complete_state(context: &CopyContext) -> Result<CurrentState, Fault> {
-    let state = CurrentState::find(&context.connection, &context.store).await?;
+    let state = context.current_state().await?;
     if !state.is_complete() {
         return Err(incomplete_state(state));
     }

@@ -39,6 +39,11 @@ pub(crate) struct CopyContext {
 }
 
 impl CopyContext {
+    /// Finds the state that the topic has now.
+    pub(crate) async fn current_state(&self) -> Result<CurrentState, Fault> {
+        CurrentState::find(&self.connection, &self.store).await
+    }
+
     /// Returns the engine that writes the selection to `sink`.
     pub(crate) fn engine_of(&self, sink: Arc<dyn Sink>) -> ConsumerBuilder {
         let engine = self.engine.clone().counters(Arc::clone(&self.counters));
@@ -125,7 +130,7 @@ impl CopyContext {
         if !self.connection.place().is_local() {
             return Ok(None);
         }
-        let state = CurrentState::find(&self.connection, &self.store).await?;
+        let state = self.current_state().await?;
         let next = self
             .bookmarks(&state)
             .await?

@@ -92,7 +92,7 @@ impl CopyContext {
         turn: &LoadTurn<'_>,
         kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
-        let current = CurrentState::find(&self.connection, &self.store).await?;
+        let current = self.current_state().await?;
         let current = self.with_release(current).await?;
         let is_precaution =
             matches!(kind, LoadKind::Events | LoadKind::Routine) && current.ahead.is_none();

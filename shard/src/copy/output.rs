@@ -53,8 +53,8 @@ impl Output {
         let writer = format!("{}/{consumer}", input.topic_name());
 
         // Before the file is read, because another member of the group enters the name before its first record.
-        let has_records = connection.place().has_topic(topic).await?
-            && span(&connection).await?.ends().values().any(|end| *end > 0);
+        let has_records =
+            connection.place().has_topic(topic).await? && !span(&connection).await?.is_new();
         let entry = writer_file.read().await?;
         writer_file.check(&entry, &writer)?;
         if has_records && entry.name.is_none() {
@@ -200,7 +200,7 @@ impl Output {
         // The snapshots are those of an earlier output, and the log has all of this one.
         let is_recreated = written.state.is_kept() && !written.state.is_complete() && !is_trimmed;
 
-        let state = CurrentState::find(&context.connection, &context.store).await?;
+        let state = context.current_state().await?;
         let region = context.region(state).await?;
         let state = region.reader.state.clone();
         let is_complete = region.reader.is_complete();

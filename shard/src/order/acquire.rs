@@ -8,7 +8,7 @@ use geoclaim_common::{Fault, clock::new_run};
 
 use super::{
     checkpoint::{PartitionCheckpoint, StoredName},
-    group_topic::{GroupPositions, GroupTopic},
+    group_topic::GroupTopic,
     own_offset::OwnOffset,
     partition::{AssignedOffset, MemberPartition, PlannedPartition},
     repeats::RepeatedRange,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Notice,
-    state::CurrentState,
+    state::{CurrentState, GroupPositions},
     takeover_plan::{AssignmentFacts, LogPoint, TakeoverPlan, plan},
     topics::partitioning::partition_of_key,
 };

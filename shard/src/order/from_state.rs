@@ -7,9 +7,8 @@ use super::{
     Offsets,
     checkpoint::StoredName,
     checkpoint_store::{CheckpointStore, GroupPast},
-    group_topic::GroupPositions,
 };
-use crate::state::CurrentState;
+use crate::state::{CurrentState, GroupPositions};
 
 impl CheckpointStore {
     /// Returns the offsets at which the partitions without a committed one start. The state must be complete.

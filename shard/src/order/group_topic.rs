@@ -4,15 +4,11 @@
 //! pass it on. When the group has read all records from before this repartitioning, each partition
 //! resyncs once.
 
-use std::collections::BTreeMap;
-
-use geoclaim_common::stream::{GroupPosition, LogPosition};
+use geoclaim_common::stream::LogPosition;
 use serde::{Deserialize, Serialize};
 
 use super::{Offsets, checkpoint::PartitionCheckpoint, offset_of};
-use crate::topics::partitioning::partition_of_key;
-
-pub(super) type GroupPositions = BTreeMap<i32, GroupPosition>;
+use crate::{state::GroupPositions, topics::partitioning::partition_of_key};
 
 /// The default is that of a local topic, which has one partition for good.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -26,7 +26,7 @@ use crate::{
     base::{pause::DoublingPause, worker::Worker},
     parts::{FeatureRow, StateEntry},
     state::{
-        CurrentState, LookupScope, Region,
+        LookupScope, Region,
         sender::{RowSender, apply_rows},
     },
 };
@@ -117,7 +117,7 @@ impl OrderedRun {
         progress: &StateProgress,
     ) -> Result<Region, Fault> {
         let context = &self.context;
-        let now = CurrentState::find(&context.connection, &context.store).await?;
+        let now = context.current_state().await?;
         let areas = Arc::clone(&context.selection.areas);
         let scope = LookupScope {
             omits_histories: true,

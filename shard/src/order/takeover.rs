@@ -19,9 +19,12 @@ use super::{
     resync::HandlerResync,
     run::OrderedRun,
     state::{Halt, OrderState},
-    topic_check::starts_of,
 };
-use crate::{base::worker::Worker, state::CurrentState, takeover_plan::TakeoverPlan};
+use crate::{
+    base::worker::Worker,
+    state::{CurrentState, starts_of},
+    takeover_plan::TakeoverPlan,
+};
 
 /// Time in which the source reports all partitions of one assignment.
 const ASSIGNMENT_TIME: Duration = Duration::from_millis(5);

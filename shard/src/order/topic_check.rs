@@ -2,14 +2,10 @@
 
 use geoclaim_common::Fault;
 
-use super::{
-    Offsets,
-    group_topic::{GroupPositions, GroupTopic},
-    run::OrderedRun,
-};
+use super::{Offsets, group_topic::GroupTopic, run::OrderedRun};
 use crate::{
     Notice,
-    state::{CurrentState, positions},
+    state::{CurrentState, GroupPositions, committed_offset, positions, starts_of},
     topics::partitioning::{PARTITION_NOTICE_TIME, unexpected_partition},
 };
 
@@ -19,7 +15,7 @@ impl OrderedRun {
     pub(super) async fn check_topic(&self) -> Result<(GroupPositions, CurrentState), Fault> {
         let connection = &self.context.connection;
         let mut group = self.group_positions().await?;
-        let mut now = CurrentState::find(connection, &self.context.store).await?;
+        let mut now = self.context.current_state().await?;
         if connection.place().is_local() {
             return Ok((group, now));
         }
@@ -72,7 +68,7 @@ impl OrderedRun {
         for (id, position) in &mut group {
             position.next = position
                 .next
-                .max(self.past.start_of(*id, position.next - position.missed));
+                .max(self.past.start_of(*id, committed_offset(position)));
         }
         Ok(group)
     }
@@ -106,11 +102,4 @@ impl OrderedRun {
         }
         Ok(topic)
     }
-}
-
-pub(super) fn starts_of(group: &GroupPositions) -> Offsets {
-    group
-        .iter()
-        .map(|(id, position)| (*id, position.next))
-        .collect()
 }

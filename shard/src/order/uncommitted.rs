@@ -3,9 +3,11 @@
 //! A committed offset would outlast the job: Kafka keeps the group for a week, with a growing lag, and
 //! a local directory keeps it for good, with its unread records.
 
+use geoclaim_common::stream::GroupPosition;
 use parking_lot::Mutex;
 
-use super::{Offsets, group_topic::GroupPositions, offset_of};
+use super::{Offsets, offset_of};
+use crate::state::GroupPositions;
 
 /// What the job would have committed. Its next run continues there, as after a moved border.
 #[derive(Debug, Default)]
@@ -24,8 +26,7 @@ impl UncommittedOffsets {
     pub(crate) fn apply_to(&self, positions: &mut GroupPositions) {
         for (id, position) in positions {
             let next = self.get(*id);
-            position.next = next.clamp(position.start, position.end);
-            position.missed = (position.start - next).max(0);
+            *position = GroupPosition::of(next, &(position.start..position.end));
         }
     }
 }

@@ -283,7 +283,7 @@ impl RouteSource {
             return Err(refusal(&name, &cause));
         }
 
-        let is_empty = state.span.ends().values().all(|end| *end == 0);
+        let is_empty = state.span.is_new();
         let has_filled_topic = |record: &RouteRecord| {
             state.span.has_id(&record.topic_id) || (record.source == source && !record.is_retired)
         };

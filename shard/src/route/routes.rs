@@ -94,7 +94,8 @@ impl RouterRun {
         // Partitions are read side by side, so the records of a feature that has changed its partition need sorting.
         let mut unordered = RowSorter::new(worker);
         let is_ordered = state.is_log_enough();
-        connection.place().read_ranges(topic, tail, &mut |record| {
+        let host = connection.place().host()?;
+        host.read_ranges(topic, tail, &mut |record| {
             worker.count()?;
             if !is_ordered {
                 let row = FeatureRow::of_record(topic, record, BodyDigests::Skipped, |_| true);

@@ -24,6 +24,7 @@ mod equal;
 pub(crate) mod extent;
 mod forgetting;
 pub(crate) mod group_gaps;
+mod group_positions;
 mod job;
 pub(crate) mod known;
 mod lookups;
@@ -40,12 +41,15 @@ mod write;
 
 pub(crate) use forgetting::ForgottenDeletions;
 pub(crate) use group_gaps::{GroupGaps, group_file};
+pub(crate) use group_positions::{
+    GroupPositions, committed_offset, committed_offsets, positions, starts_of,
+};
 pub use job::{SnapshotJob, SnapshotReport};
 pub(crate) use lookups::{CheckedTail, LookupScope};
 pub(crate) use reader::{EntryLookup, StateReader};
 pub(crate) use region::Region;
 pub(crate) use table::{IdTable, Value as IdValue};
-pub(crate) use topic::{CurrentState, SnapshotRule, positions, span};
+pub(crate) use topic::{CurrentState, SnapshotRule, span};
 pub(crate) use watch::StateWatch;
 
 #[cfg(all(test, feature = "kafka"))]

@@ -288,19 +288,17 @@ impl CurrentState {
 
         let mut records = Vec::new();
         let mut bytes = 0;
-        let is_whole = self
-            .connection
-            .place()
-            .read_ranges(topic, ranges, &mut |record| {
-                worker.count()?;
-                bytes += record.value.as_ref().map_or(0, |value| value.len());
-                records.push(record);
-                if records.len() < BATCH_RECORDS && bytes < BATCH_BYTES {
-                    return Ok(());
-                }
-                bytes = 0;
-                decode_batch(std::mem::take(&mut records), false)
-            })?;
+        let host = self.connection.place().host()?;
+        let is_whole = host.read_ranges(topic, ranges, &mut |record| {
+            worker.count()?;
+            bytes += record.value.as_ref().map_or(0, |value| value.len());
+            records.push(record);
+            if records.len() < BATCH_RECORDS && bytes < BATCH_BYTES {
+                return Ok(());
+            }
+            bytes = 0;
+            decode_batch(std::mem::take(&mut records), false)
+        })?;
         decode_batch(records, true)?;
         Ok(is_whole)
     }

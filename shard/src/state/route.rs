@@ -9,7 +9,7 @@ use geoclaim_common::{
     kafka::{CommitReader, GroupReader, KafkaSettings},
     retention::topics,
     store::{self, Store},
-    stream::{GroupPosition, GroupProgress},
+    stream::GroupProgress,
 };
 use geoclaim_consumer::areas::{Area, AreaSet, first_outside};
 use object_store::{ObjectStoreExt as _, path::Path};
@@ -19,7 +19,7 @@ use crate::{
     Connection, CopyGap, Notice,
     base::rings::{PolygonRings, polygon_of},
     parts::{Snapshots, TRANSFERS, snapshots::SnapshotList},
-    state::CurrentState,
+    state::{CurrentState, GroupPositions, committed_offset},
     stored_json::FILE_BYTES,
     topics::{
         LogSpan, blocking,
@@ -181,12 +181,12 @@ impl RouteRecord {
         offsets.iter().all(|(id, end)| {
             positions
                 .get(id)
-                .is_some_and(|position| position.next - position.missed >= *end)
+                .is_some_and(|position| committed_offset(position) >= *end)
         })
     }
 
     /// Returns the positions of the router in its source, if its [lag](Self::lag) is known.
-    async fn positions(&self, kafka: &KafkaSettings) -> Option<BTreeMap<i32, GroupPosition>> {
+    async fn positions(&self, kafka: &KafkaSettings) -> Option<GroupPositions> {
         if self.is_growing() {
             return None;
         }

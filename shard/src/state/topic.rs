@@ -7,7 +7,6 @@ use geoclaim_common::{
     clock::SystemClock,
     lock::FileLock,
     store::{Lifecycle, Store},
-    stream::GroupPosition,
 };
 
 use crate::{
@@ -74,7 +73,7 @@ pub struct CurrentState {
 impl CurrentState {
     /// Returns whether the topic has never had a feature.
     pub fn is_empty(&self) -> bool {
-        self.span.ends().values().all(|end| *end == 0) && self.manifest.features() == 0
+        self.span.is_new() && self.manifest.features() == 0
     }
 
     /// Reads the last intact manifest and the offsets of the log.
@@ -363,7 +362,7 @@ impl CurrentState {
 
     /// Lets a topic keep a state if nothing was ever written to it.
     pub async fn begin(mut self) -> Result<Self, Fault> {
-        let is_new = self.span.offsets.values().all(|range| range.end == 0);
+        let is_new = self.span.is_new();
         if is_new && self.span.is_kept_forever && !self.span.is_compacted && !self.is_kept() {
             // If this fails, another publisher has begun the same state.
             self.snapshots.commit(&self.manifest).await?;
@@ -598,21 +597,6 @@ impl CurrentState {
 pub async fn span(connection: &Connection) -> Result<LogSpan, Fault> {
     let connection = connection.clone();
     blocking(move || connection.place().span(connection.topic_name())).await
-}
-
-/// Reads the position of a group in each partition of the topic of a connection.
-pub(crate) async fn positions(
-    connection: &Connection,
-    group: &str,
-) -> Result<BTreeMap<i32, GroupPosition>, Fault> {
-    let connection = connection.clone();
-    let group = group.to_owned();
-    blocking(move || {
-        connection
-            .place()
-            .positions(connection.topic_name(), &group)?()
-    })
-    .await
 }
 
 #[cfg(all(test, feature = "kafka"))]

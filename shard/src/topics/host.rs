@@ -13,8 +13,8 @@ use geoclaim_common::{
 
 use super::{ReadPositions, log::LogSpan};
 
-/// Kafka brokers, or a local directory. Each method blocks, and is described at the method of
-/// [`TopicPlace`](super::TopicPlace) that calls it.
+/// Kafka brokers, or a local directory. Each method blocks. Those without a description are
+/// described at the method of [`TopicPlace`](super::TopicPlace) that calls them.
 pub(crate) trait TopicHost {
     fn has_topic(&self, topic: &str) -> Result<bool, Fault>;
 
@@ -49,6 +49,9 @@ pub(crate) trait TopicHost {
 
     fn span(&self, topic: &str) -> Result<LogSpan, Fault>;
 
+    /// Passes the committed records in these ranges to `visit`, each partition in order. Returns
+    /// `false` if it has skipped an unreadable batch. If the topic lacks offsets of a range, the
+    /// fault is of the kind `Unavailable`.
     fn read_ranges(
         &self,
         topic: &str,
@@ -56,7 +59,9 @@ pub(crate) trait TopicHost {
         visit: &mut dyn FnMut(StoredRecord) -> Result<(), Fault>,
     ) -> Result<bool, Fault>;
 
+    /// Sets the offsets of a group that has no members.
     fn commit(&self, topic: &str, group: &str, offsets: &BTreeMap<i32, i64>) -> Result<(), Fault>;
 
+    /// Returns the time of the oldest record; `None` if no record has one.
     fn earliest(&self, topic: &str) -> Result<Option<Timestamp>, Fault>;
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 #[cfg(feature = "kafka")]
 use geoclaim_common::kafka;
-use geoclaim_common::{Digest, Fault, FaultKind, Timestamp, stream::StoredRecord};
+use geoclaim_common::{Digest, Fault, FaultKind};
 
 use super::TopicPlace;
 
@@ -83,6 +83,11 @@ impl LogSpan {
         self.offsets.values().any(|range| range.start > 0)
     }
 
+    /// Returns whether the topic has never had a record.
+    pub(crate) fn is_new(&self) -> bool {
+        self.offsets.values().all(|range| range.end == 0)
+    }
+
     /// Returns the first offset of each partition.
     pub(crate) fn starts(&self) -> BTreeMap<i32, i64> {
         self.offsets
@@ -111,18 +116,6 @@ impl TopicPlace {
     #[doc(hidden)]
     pub fn span(&self, topic: &str) -> Result<LogSpan, Fault> {
         self.host()?.span(topic)
-    }
-
-    /// Passes the committed records in these ranges to `visit`, each partition in order. Returns
-    /// `false` if it has skipped an unreadable batch. If the topic lacks offsets of a range, the
-    /// fault is of the kind `Unavailable`. Blocks.
-    pub(crate) fn read_ranges(
-        &self,
-        topic: &str,
-        ranges: &BTreeMap<i32, Range<i64>>,
-        visit: &mut dyn FnMut(StoredRecord) -> Result<(), Fault>,
-    ) -> Result<bool, Fault> {
-        self.host()?.read_ranges(topic, ranges, visit)
     }
 
     /// Returns the digests of the records before these offsets, where the topic still has them. A local
@@ -158,7 +151,7 @@ impl TopicPlace {
             digests.extend(deleted.map(|digest| (LOCAL_PARTITION, shortened(digest))));
         }
 
-        let result = self.read_ranges(topic, &ranges, &mut |record| {
+        let result = self.host()?.read_ranges(topic, &ranges, &mut |record| {
             // A tombstone has no value, so its key stands for it.
             let bytes = record.value.or(record.key).unwrap_or_default();
             digests.insert(record.partition, shortened(Digest::of(&bytes)));
@@ -193,20 +186,5 @@ impl TopicPlace {
         Ok(digests
             .iter()
             .all(|(id, digest)| expected.get(id).is_none_or(|known| known == digest)))
-    }
-
-    /// Sets the offsets of a group that has no members. Blocks.
-    pub(crate) fn commit(
-        &self,
-        topic: &str,
-        group: &str,
-        offsets: &BTreeMap<i32, i64>,
-    ) -> Result<(), Fault> {
-        self.host()?.commit(topic, group, offsets)
-    }
-
-    /// Returns the time of the oldest record; `None` if no record has one. Blocks.
-    pub(crate) fn earliest(&self, topic: &str) -> Result<Option<Timestamp>, Fault> {
-        self.host()?.earliest(topic)
     }
 }

@@ -31,6 +31,8 @@ pub(crate) use log::{LastRecords, LogSpan};
 #[cfg(feature = "kafka")]
 pub(crate) use transactions::wait_for_transactions;
 
+pub use geoclaim_common::task::blocking;
+
 /// Function that reads the position of a group in each partition. It blocks.
 pub type ReadPositions = Arc<dyn Fn() -> Result<BTreeMap<i32, GroupPosition>, Fault> + Send + Sync>;
 
@@ -55,7 +57,7 @@ pub enum TopicPlace {
 }
 
 impl TopicPlace {
-    fn host(&self) -> Result<&dyn TopicHost, Fault> {
+    pub(crate) fn host(&self) -> Result<&dyn TopicHost, Fault> {
         match self {
             #[cfg(feature = "kafka")]
             Self::Kafka(kafka) => Ok(kafka),
@@ -232,14 +234,4 @@ pub(crate) fn no_topic() -> Fault {
 /// Returns the default topic for the dead letters of `topic`.
 pub fn default_dead_letters(topic: &str) -> String {
     format!("{topic}.dead-letters")
-}
-
-/// Runs `ask`, which blocks, on another thread.
-///
-/// # Errors
-/// Returns the error of `ask`, or an error if it panics.
-pub async fn blocking<T: Send + 'static>(
-    ask: impl FnOnce() -> Result<T, Fault> + Send + 'static,
-) -> Result<T, Fault> {
-    geoclaim_common::task::blocking(ask).await
 }

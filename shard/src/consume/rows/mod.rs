@@ -31,7 +31,7 @@ use crate::{
     notice::NoticeList,
     order::{GroupRepair, has_members},
     publishers::delete_limit::{DeleteLimit, is_within_limit},
-    state::positions,
+    state::{committed_offsets, positions},
 };
 use compare::{RowComparer, RowFindings};
 pub use table::{HandlerTable, RowCollector, RowContents};
@@ -130,9 +130,7 @@ impl VerifyRowsJob {
         };
         let mut passed = state.span.ends();
         if let Some(group) = group {
-            for (id, position) in positions(&connection, group).await? {
-                passed.insert(id, position.next - position.missed);
-            }
+            passed.extend(committed_offsets(&positions(&connection, group).await?));
             // Each feature would be undecided, so a misspelled group would pass.
             if passed.values().all(|next| *next == 0) && !state.is_empty() {
                 let detail = format!(

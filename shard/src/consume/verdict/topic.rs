@@ -24,7 +24,7 @@ use crate::{
         entry::RecordedChange,
         spatial_order::{NO_GEOMETRY, class_of},
     },
-    state::{CurrentState, GroupGaps, Region, positions},
+    state::{CurrentState, GroupGaps, Region, committed_offsets, positions},
 };
 #[cfg(feature = "kafka")]
 use crate::{base::stored_areas::restored_areas, state::route::RouteRecord};
@@ -223,10 +223,7 @@ impl TopicFeature {
     /// Returns the first unread record of a group in each partition.
     async fn offsets_of(&self, group: &str) -> Result<BTreeMap<i32, i64>, Fault> {
         let positions = positions(&self.connection, group).await?;
-        let offsets = positions
-            .iter()
-            .map(|(id, position)| (*id, position.next - position.missed));
-        Ok(offsets.collect())
+        Ok(committed_offsets(&positions))
     }
 
     /// Returns what has kept the group of a handler from applying the last record.
