@@ -27,6 +27,7 @@ fn each_link_between_pages_has_its_target() {
             "CHANGELOG.md",
             "CONTRIBUTING.md",
             "datasets/README.md",
+            "geometry/README.md",
             "shard/src/consume/decisions.md",
             "shard/src/order/takeovers.md",
             "tests/faults.md",
