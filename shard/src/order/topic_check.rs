@@ -2,7 +2,7 @@
 
 use geoclaim_common::Fault;
 
-use super::{Offsets, group_topic::GroupTopic, run::OrderedRun};
+use super::{group_topic::GroupTopic, run::OrderedRun};
 use crate::{
     Notice,
     state::{CurrentState, GroupPositions, committed_offset, positions, starts_of},
