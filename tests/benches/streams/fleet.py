@@ -48,7 +48,7 @@ class Fleet:
         file = site.folder / "areas.geojson"
         file.write_bytes(line_of({"type": "FeatureCollection", "features": [square(it) for it in range(areas)]}))
         self.router = ["consume", f"--aoi={file}", f"--sink=kafka:{site.topic}.in.{{area}}", f"--group={self.group}"]
-        self.router += site.variant.router_options
+        self.router += site.variant.consumer_options
         self.admin = AdminClient({"bootstrap.servers": broker()})
         self.offsets = self.new_client()
 

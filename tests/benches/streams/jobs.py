@@ -31,7 +31,7 @@ class Variant:
     program: Path
     # A command, such as a profiler, that starts each measured job.
     prefix: str = ""
-    router_options: tuple[str, ...] = ()
+    consumer_options: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

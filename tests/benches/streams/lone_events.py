@@ -28,7 +28,8 @@ class Route:
             wait_until("the start of the router", self.fleet.is_routed, *self.jobs)
             [topic] = self.fleet.topics
 
-        handler = site.start("consume", "--aoi=0,0,1,1", "--sink=stdout:", f"--topic={topic}", f"--group={site.topic}-handler")
+        options = [f"--topic={topic}", f"--group={site.topic}-handler", *site.variant.consumer_options]
+        handler = site.start("consume", "--aoi=0,0,1,1", "--sink=stdout:", *options)
         self.output = site.cleanup.enter_context((handler.files / "output").open("rb"))
         self.publisher = site.start("publish", "-", measured="lone-publish")
         self.jobs += [handler, self.publisher]

@@ -5,7 +5,9 @@ import signal
 import sys
 from pathlib import Path
 
+import broker_load
 import failover
+import first_copy
 import http_listener
 import http_sink
 import live_router
@@ -72,6 +74,21 @@ def arguments() -> argparse.Namespace:
     lone = command("lone", "the delay of a small event on a quiet stream, direct and behind a router")
     lone.add_argument("--count", type=int, default=100, help="number of events on each route")
 
+    first = command("first", "the first publish of a table, its first loads, and the short runs of a small region")
+    first.add_argument("--rows", type=int, default=250_000, help="number of buildings")
+    first.add_argument("--inputs", nargs="+", choices=first_copy.INPUTS, default=first_copy.INPUTS, help="what publish reads")
+    first.add_argument("--rounds", type=int, default=3, help="runs of each job")
+
+    running = command("broker", "the broker's processor time for running regions, and their rate on a backlog")
+    running.add_argument("--regions", type=int, default=20, help="number of handlers, each with its own group")
+    running.add_argument("--rate", type=int, default=1_000, help="events a second")
+    running.add_argument("--seconds", type=int, default=10, help="duration of the events, and of the silence")
+    running.add_argument("--count", type=int, default=400_000, help="number of buildings in a backlog")
+    running.add_argument("--rounds", type=int, default=3, help="runs of each program")
+
+    for it in [lone, running]:
+        it.add_argument("--paced", action="store_true", help="also try consumers that fetch at once, and then pause")
+
     follow = command("follow", "the delay of an edit behind publish --follow, beside Debezium, and the costs of the follower")
     tasks = table_follower.TASKS
     follow.add_argument("--tasks", nargs="*", choices=tasks, default=tasks, help="what follows the edits of the small zone")
@@ -127,6 +144,8 @@ def main() -> None:
     variants = [Variant("program", program, args.prefix)]
     if args.command == "router":
         variants += [Variant(it, program, args.prefix, (f"-Xcompression.codec={it}",)) for it in args.codecs]
+    if args.command in ["lone", "broker"] and args.paced:
+        variants.append(Variant("paced", program, args.prefix, broker_load.PACING))
     if args.baseline:
         variants.append(Variant(BASELINE, args.baseline.resolve(strict=True), args.prefix))
 
@@ -140,6 +159,13 @@ def main() -> None:
         regions.measure(variants, args.countries, args.bodies, args.rounds, figures)
     elif args.command == "lone":
         lone_events.measure(variants, args.count, figures)
+    elif args.command == "first":
+        first_copy.measure(variants, args.rows, args.inputs, args.rounds, figures)
+    elif args.command == "broker":
+        for number in range(args.rounds):
+            for variant in reversed(variants) if number % 2 else variants:
+                broker_load.measure_regions(variant, args.regions, args.rate, args.seconds, figures)
+        broker_load.measure_backlog(variants, args.count, args.rounds, figures)
     elif args.command == "follow":
         steps = table_follower.Plan(
             set(args.tasks), args.rows, args.edits, args.large_edits, args.pause, args.idle, args.bulk_rows
@@ -165,7 +191,7 @@ def main() -> None:
             with new_site(variant) as site:
                 fleet = Fleet(site, args.vehicles, args.areas)
                 if args.command == "router":
-                    live_router.measure(fleet, args.rounds, args.seconds, args.restart and not variant.router_options, figures)
+                    live_router.measure(fleet, args.rounds, args.seconds, args.restart and not variant.consumer_options, figures)
                 else:
                     measure_failover(fleet, args, figures)
     figures.print()
