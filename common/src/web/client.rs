@@ -1,8 +1,10 @@
 //! Creates the HTTP clients. None of them follows redirects.
 
-use std::{path::Path, time::Duration};
+use std::{ffi::OsString, path::Path, time::Duration};
 
-use crate::{Fault, fault::with_sources, store::pace::SILENCE, tls};
+use parking_lot::Mutex;
+
+use crate::{Fault, clock::Stopwatch, fault::with_sources, store::pace::SILENCE, tls};
 
 /// Environment variable of the tools of AWS, with a PEM file of certificate authorities.
 const AUTHORITIES: &str = "AWS_CA_BUNDLE";
@@ -60,7 +62,7 @@ pub(crate) fn any_web_client(
 /// Environment variable with a PEM file that replaces the authorities of the system.
 const SYSTEM_AUTHORITIES: &str = "SSL_CERT_FILE";
 
-fn system_file() -> Option<std::ffi::OsString> {
+fn system_file() -> Option<OsString> {
     std::env::var_os(SYSTEM_AUTHORITIES).filter(|file| !file.is_empty())
 }
 
@@ -72,6 +74,43 @@ fn check_system_file() -> Result<(), Fault> {
     }
 }
 
+/// Time for which new clients share the authorities of the system. A job creates many at its start.
+const SHARING_TIME: Duration = Duration::from_secs(10);
+
+/// The authorities of the system, as they were last read.
+struct SystemAuthorities {
+    age: Stopwatch,
+    /// The file and the directory that the environment has named.
+    places: [Option<OsString>; 2],
+    certificates: Vec<reqwest::Certificate>,
+}
+
+/// Returns the authorities that the TLS library would read for each client, which takes about 25 ms. Returns `None`
+/// if that library must look for them itself.
+fn system_authorities() -> Option<Vec<reqwest::Certificate>> {
+    static LAST: Mutex<Option<SystemAuthorities>> = Mutex::new(None);
+    if !crate::platform::READS_CERTIFICATE_FILE {
+        return None;
+    }
+
+    // In a forked child, the lock can be held for good.
+    let mut last = LAST.try_lock()?;
+    let places = [SYSTEM_AUTHORITIES, "SSL_CERT_DIR"].map(std::env::var_os);
+    last.take_if(|last| last.places != places || last.age.elapsed() > SHARING_TIME);
+    let SystemAuthorities { certificates, .. } = last.get_or_insert_with(|| SystemAuthorities {
+        age: Stopwatch::start(),
+        places,
+        certificates: rustls_native_certs::load_native_certs()
+            .certs
+            .into_iter()
+            // One unusable certificate would fail each client.
+            .filter(|der| rustls::RootCertStore::empty().add(der.clone()).is_ok())
+            .filter_map(|der| reqwest::Certificate::from_der(&der).ok())
+            .collect(),
+    });
+    (!certificates.is_empty()).then(|| certificates.clone())
+}
+
 /// Returns the builder of an HTTP client that follows no redirects, and trusts the certificate
 /// authorities that the environment names.
 pub(crate) fn builder(https_only: bool) -> Result<reqwest::ClientBuilder, Fault> {
@@ -79,6 +118,9 @@ pub(crate) fn builder(https_only: bool) -> Result<reqwest::ClientBuilder, Fault>
     let mut builder = reqwest::Client::builder();
     if let Some(file) = std::env::var_os(AUTHORITIES).filter(|file| !file.is_empty()) {
         builder = builder.tls_certs_merge(authorities(AUTHORITIES, Path::new(&file))?);
+    }
+    if let Some(certificates) = system_authorities() {
+        builder = builder.tls_certs_only(certificates);
     }
     // A wrong file matters only with TLS, so `check_system_file` reports it.
     if !crate::platform::READS_CERTIFICATE_FILE
