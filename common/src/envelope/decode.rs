@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::{
-    Content, DEFAULT_CRS, Envelope, InlineBody, InlineMember, cloud_event, cover,
+    Content, DEFAULT_CRS, Envelope, InlineBody, InlineMember, PlainEnvelope, cloud_event, cover,
     members::{BodyCheck, EnvelopeMembers},
 };
 use crate::{
@@ -41,6 +41,21 @@ impl Envelope {
 /// Decodes an envelope or a CloudEvents event. `check` says whether an inline body is validated,
 /// and `share` copies that body or shares its memory with `value`.
 fn decode(
+    value: &[u8],
+    check: BodyCheck,
+    share: impl Fn(&[u8]) -> Bytes,
+) -> Result<Envelope, Fault> {
+    if let Some(plain) = PlainEnvelope::peek(value)
+        && check.is_one_object(plain.body)
+    {
+        let body = share(plain.body.as_bytes());
+        return Ok(plain.with_body(body));
+    }
+    decode_members(value, check, share)
+}
+
+/// Does the same for any members in any order.
+pub(super) fn decode_members(
     value: &[u8],
     check: BodyCheck,
     share: impl Fn(&[u8]) -> Bytes,

@@ -20,6 +20,20 @@ pub(super) enum BodyCheck {
     Later,
 }
 
+impl BodyCheck {
+    /// Returns whether a text that begins with a brace passes this check, and has nothing after its object.
+    pub(super) fn is_one_object(self, text: &str) -> bool {
+        match self {
+            Self::Json => serde_json::from_str::<&RawValue>(text)
+                .is_ok_and(|raw| raw.get().len() == text.len()),
+            Self::Later => {
+                let mut cursor = Cursor::at(text.as_bytes(), 0);
+                cursor.skip_object_unchecked().is_ok() && cursor.position() == text.len()
+            }
+        }
+    }
+}
+
 /// Names and raw values.
 type RawMembers<'a> = Vec<(Cow<'a, str>, &'a [u8])>;
 

@@ -1,16 +1,19 @@
 //! Reads the most frequent envelope without allocating memory: a canonical one with a feature in WGS 84.
 
+use bytes::Bytes;
 use geoclaim_geometry::{Bbox, geojson::Cursor};
 
-use super::{DEFAULT_CRS, check_id, cover};
+use super::{Content, DEFAULT_CRS, Envelope, InlineBody, InlineMember, check_id, cover};
 use crate::{Timestamp, limits};
 
-/// What [`Envelope::decode`](super::Envelope::decode) would find, if `body` is one object of JSON. The
+/// What [`Envelope::decode`] would find, if `body` is one object of JSON. The
 /// caller must check that.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "`Envelope` has the same fields")]
 pub struct PlainEnvelope<'a> {
     pub feature_id: &'a str,
+    event_id: &'a str,
+    occurred_at: Option<Timestamp>,
     pub bbox: Bbox,
     pub vertex_count: u64,
     pub body: &'a str,
@@ -34,9 +37,11 @@ impl<'a> PlainEnvelope<'a> {
         let event_id = take_text(rest, ",\"event_id\":\"")?;
         check_id("", event_id, limits::EVENT_ID_BYTES).ok()?;
 
-        let time = take_text(rest, ",\"occurred_at\":\"");
+        let occurred_at = match take_text(rest, ",\"occurred_at\":\"") {
+            Some(time) => Some(Timestamp::parse_rfc3339(time)?),
+            None => None,
+        };
         let is_plain = take_text(rest, ",\"crs\":\"")? == DEFAULT_CRS
-            && time.is_none_or(|time| Timestamp::parse_rfc3339(time).is_some())
             && cover.is_none_or(|cover| cover::decode(cover) == Some((bbox, None)));
         let (count, rest) = rest.strip_prefix(",\"vertex_count\":")?.split_once(',')?;
         let body = rest.strip_prefix("\"geojson\":")?.strip_suffix('}')?;
@@ -47,10 +52,24 @@ impl<'a> PlainEnvelope<'a> {
 
         Some(Self {
             feature_id,
+            event_id,
+            occurred_at,
             bbox,
             vertex_count: count.parse().ok()?,
             body,
         })
+    }
+
+    /// Returns the envelope. `bytes` are those of its body.
+    pub(super) fn with_body(self, bytes: Bytes) -> Envelope {
+        let member = InlineMember::Geojson;
+        Envelope {
+            occurred_at: self.occurred_at,
+            bbox: Some(self.bbox),
+            vertex_count: Some(self.vertex_count),
+            content: Content::Inline(InlineBody { member, bytes }),
+            ..Envelope::deleted(self.feature_id, self.event_id)
+        }
     }
 }
 
@@ -79,7 +98,35 @@ fn take_number(rest: &mut &str, prefix: &str) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Envelope;
+    use crate::envelope::{decode::decode_members, members::BodyCheck};
+
+    /// Compares both decoders of `Envelope`, which try the plain form first, with the general one.
+    fn assert_same_result(value: Vec<u8>) {
+        let general = |check| decode_members(&value, check, Bytes::copy_from_slice);
+        let text = String::from_utf8_lossy(&value);
+
+        assert_eq!(Envelope::decode(&value), general(BodyCheck::Json), "{text}");
+        let shared = Envelope::decode_shared(&Bytes::copy_from_slice(&value));
+        assert_eq!(shared, general(BodyCheck::Later), "{text}");
+    }
+
+    #[test]
+    fn members_after_the_body_are_no_part_of_it() {
+        let start = r#"{"bbox":[1,2,3,4],"feature_id":"f","event_id":"e","crs":"EPSG:4326","vertex_count":1,"geojson":"#;
+        for rest in [
+            r#"{"a":"}"}}"#,
+            r#"{},"more":{}}"#,
+            r#"{},"deleted":true}"#,
+            "{} }",
+            "{}}}",
+            "{{}",
+            "{x}}",
+        ] {
+            let value = format!("{start}{rest}").into_bytes();
+            assert!(PlainEnvelope::peek(&value).is_some(), "{rest}");
+            assert_same_result(value);
+        }
+    }
 
     #[test]
     fn no_changed_byte_gives_another_result_than_the_decoder() {
@@ -96,19 +143,7 @@ mod tests {
             {
                 let mut value = value.clone();
                 value[at] = byte;
-                if let Some(plain) = PlainEnvelope::peek(&value).filter(|plain| plain.body == "{}")
-                {
-                    let full = Envelope::decode(&value).unwrap();
-                    assert_eq!(
-                        (
-                            plain.feature_id,
-                            Some(plain.bbox),
-                            Some(plain.vertex_count),
-                            DEFAULT_CRS
-                        ),
-                        (&*full.feature_id, full.bbox, full.vertex_count, &*full.crs)
-                    );
-                }
+                assert_same_result(value);
             }
         }
     }
