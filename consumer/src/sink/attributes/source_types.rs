@@ -12,12 +12,13 @@ use geoclaim_common::{
     columns::has_name,
     schema::{ColumnType, DatabaseColumn},
     values::{
-        BinaryText, Cell, CellType, PropertyValue, decimal, is_double, is_long_decimal, scaled,
+        BinaryText, Cell, CellType, PropertyValue, decimal, is_double, is_long_decimal, members,
+        scaled,
     },
 };
 use serde_json::value::RawValue;
 
-use super::{Attribute, AttributeColumns, AttributeType, FeatureAttributes, attributes};
+use super::{Attribute, AttributeColumns, AttributeType, FeatureAttributes};
 use crate::sink::Change;
 
 /// Maximum number of dimensions of an array in PostgreSQL.
@@ -190,11 +191,17 @@ pub fn unexpected_properties(types: &[DatabaseColumn], batch: &[Change]) -> BTre
         return unexpected;
     }
     for state in batch.iter().filter_map(Change::state) {
-        for (property, value) in attributes(state.properties()) {
-            if !types
-                .get(&*property)
-                .is_some_and(|kind| value.is_null() || value.fits(*kind))
-            {
+        for (property, value) in state.properties().and_then(members).unwrap_or_default() {
+            let fits = match types.get(&*property) {
+                // Each value fits, so its type need not be inferred.
+                Some(AttributeType::Text) => true,
+                Some(kind) => {
+                    let value = Attribute::of(value);
+                    value.is_null() || value.fits(*kind)
+                }
+                None => false,
+            };
+            if !fits {
                 unexpected.insert(property.into_owned());
             }
         }
