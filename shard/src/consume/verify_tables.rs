@@ -15,7 +15,7 @@ pub(super) async fn verify_tables(
     verify: impl Fn(ConsumeJob) -> JobFuture<Verified>,
 ) -> Result<Verified, Fault> {
     job.check_template()?;
-    job.connection = job.connection.for_job();
+    job.connection = job.connection.for_tables();
     let tables = match job.tables.clone() {
         Some(chosen) => chosen,
         None => {
