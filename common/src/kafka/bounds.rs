@@ -8,6 +8,7 @@ use super::{
     KafkaSettings,
     client::connect_reader,
     offsets::{offset_ranges, partition_ids},
+    pool::drop_unawaited,
     reader::readable_partitions,
     scan::{OffsetScan, ScanItem, ScanStep},
 };
@@ -65,5 +66,6 @@ pub fn bounds(
         bounds.has_records = true;
         Ok(ScanStep::LeavePartition)
     })?;
+    drop_unawaited(client);
     Ok(all_bounds)
 }

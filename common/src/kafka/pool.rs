@@ -123,14 +123,20 @@ fn start_tending(pool: Weak<ClientPool>) -> Result<mpsc::Sender<()>, Fault> {
 
 impl Drop for ClientPool {
     fn drop(&mut self) {
-        // Closing a client blocks until its threads have ended.
         let clients = std::mem::take(self.clients.get_mut());
         if self.is_inherited() {
             std::mem::forget(clients);
-        } else if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn_blocking(move || drop(clients));
+        } else if !clients.is_empty() {
+            drop_unawaited(clients);
         }
     }
+}
+
+/// Closes clients that have nothing left to send, on a thread for which neither a job nor a runtime waits. The
+/// binding notices the end of a client up to 100 ms late.
+pub(super) fn drop_unawaited(clients: impl Send + 'static) {
+    // If no thread can be started, they are dropped here.
+    let _ = thread::Builder::new().spawn(move || drop(clients));
 }
 
 impl fmt::Debug for ClientPool {

@@ -11,11 +11,17 @@ use super::{
     contact::with_metadata,
     native,
     offsets::{offset_ranges, partition_count, partition_ids},
+    pool::drop_unawaited,
     scan::{OffsetScan, ScanItem, ScanStep},
     topics::topic_missing,
     unreadable::UnreadableRecords,
 };
-use crate::{Fault, Timestamp, clock::Stopwatch, stream::StoredRecord, telemetry};
+use crate::{
+    Fault, Timestamp,
+    clock::Stopwatch,
+    stream::{LogPosition, StoredRecord},
+    telemetry,
+};
 
 /// Passes each record of a topic to `visit`, up to the end that each partition has at the start.
 /// Stops early when `visit` breaks. Records of one partition arrive in order.
@@ -90,6 +96,7 @@ fn read(
             "cannot read all of topic {topic}: partitions were added during the read; hint: read it again"
         )));
     }
+    drop_unawaited(client);
     Ok(())
 }
 
@@ -118,6 +125,15 @@ pub fn readable_partitions(settings: &KafkaSettings, topic: &str) -> Result<usiz
             )));
         }
         std::thread::sleep(5 * RETRY_PAUSE);
+    }
+}
+
+/// Returns the position of a record that was fetched or acknowledged.
+pub(super) fn position_of(message: &BorrowedMessage<'_>) -> LogPosition {
+    LogPosition {
+        partition: message.partition(),
+        offset: message.offset(),
+        timestamp: message.timestamp().to_millis().map(Timestamp::from_millis),
     }
 }
 

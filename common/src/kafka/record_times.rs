@@ -8,6 +8,7 @@ use super::{
     KafkaSettings,
     client::{REQUEST_TIMEOUT, connect},
     native,
+    pool::drop_unawaited,
 };
 use crate::{Fault, Timestamp};
 
@@ -72,5 +73,6 @@ pub fn record_times(
         ended.add_partition(topic, *id);
         client.pause(&ended)?;
     }
+    drop_unawaited(client);
     Ok(times)
 }

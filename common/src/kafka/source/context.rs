@@ -44,7 +44,10 @@ const WAIT_BEFORE_PAUSE: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum wait of one poll of a member that leaves.
-const LEAVING_POLL: Duration = Duration::from_millis(20);
+const LEAVING_POLL: Duration = Duration::from_millis(2);
+
+/// Time for which a member that has left waits for a sign that its coordinator knows of that.
+const LEAVING_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Context of the client. The lock is never contended: rebalance callbacks run on the polling
 /// thread, inside a poll.
@@ -311,10 +314,10 @@ impl GroupContext {
         self.state().close()
     }
 
-    /// Leaves the group as a member without partitions. If a rebalance is under way, waits for its end first,
+    /// Leaves the group after [`Self::close`]. If a rebalance is under way, waits for its end first,
     /// which only helps while the process lives.
     ///
-    /// With cooperative rebalancing, librdkafka closes such a member without leaving. The next rebalance would
+    /// With cooperative rebalancing, librdkafka closes a member without partitions without leaving. The next rebalance would
     /// then stall the whole group until the session has timed out.
     pub(super) fn leave(&self, consumer: &BaseConsumer<Self>) {
         // A static member keeps its place for its next start.
@@ -329,6 +332,15 @@ impl GroupContext {
         {
             drop(consumer.poll(LEAVING_POLL));
         }
+    }
+
+    /// Returns whether the coordinator has handled the request of [`Self::leave`]. It answers in order, so the
+    /// answer to any later request shows that.
+    pub(super) fn has_left(&self, consumer: &BaseConsumer<Self>, partitions: Vec<i32>) -> bool {
+        native::member_id(consumer).is_none()
+            && consumer
+                .committed_offsets(self.partition_list(partitions), LEAVING_TIMEOUT)
+                .is_ok()
     }
 
     /// Begins to read new partitions. If their offsets cannot be read, ignores them, and ends the source or its client.

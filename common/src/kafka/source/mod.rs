@@ -25,14 +25,15 @@ use std::sync::{Arc, atomic::AtomicBool};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use tokio::sync::mpsc;
 
-use super::{KafkaSettings, KafkaTopic};
+use super::{KafkaSettings, KafkaTopic, pool::drop_unawaited};
 use crate::{
     Fault,
-    stream::{IntoSource, PolledSource, Prefilter, SourceItem},
+    stream::{IntoSource, PassThroughPrefilter, PolledSource, Prefilter, SourceEnd, SourceItem},
 };
 use context::GroupContext;
 pub use membership::Membership;
 use partitions::PartitionTable;
+use poll_loop::{ClientEnd, poll_until_ended};
 
 impl IntoSource for KafkaTopic {
     type Source = PolledSource;
@@ -56,9 +57,19 @@ fn open(topic: &KafkaTopic, prefilter: Arc<dyn Prefilter>) -> Result<PolledSourc
     let topic = topic.clone();
     PolledSource::start(Arc::clone(&stop), received, move |_| {
         // Each round replaces a client that has failed in a way that a new one can cure.
-        while let Some(kafka) = poll_loop::poll_until_ended(&client, &stop)
-            && let Some(events) = client.context().close()
-        {
+        loop {
+            let kafka = match poll_until_ended(&client, &stop) {
+                ClientEnd::Curable(kafka) => kafka,
+                ClientEnd::Left => {
+                    // The prefilter can hold files and connections of the job, which must end with it.
+                    client.context().state().prefilter = Arc::new(PassThroughPrefilter);
+                    return drop_unawaited(client);
+                }
+                ClientEnd::Stopped => return,
+            };
+            let Some(events) = client.context().close() else {
+                return;
+            };
             drop(client);
             client = match join(&topic, &kafka, &prefilter, events.clone(), &stop) {
                 Ok(next) => next,
@@ -84,6 +95,10 @@ fn join(
     let mut config = kafka.member(&source.group);
     // At the end of a partition, the source passes the markers of transactions.
     config.set("enable.partition.eof", "true");
+    // The client joins only after half of this time, when it may open its next connection.
+    if source.end == SourceEnd::EndOfTopic && config.get("reconnect.backoff.ms").is_none() {
+        config.set("reconnect.backoff.ms", "20");
+    }
     if membership.is_transactional() {
         // Disable automatic commits: one after a transaction could move the offset back.
         config.set("enable.auto.commit", "false");

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use crate::{
     Digest, Fault, FaultKind, Timestamp,
     clock::Stopwatch,
-    kafka::native,
+    kafka::{native, reader::position_of},
     stream::{
         Assignment, IncomingRecord, LogPosition, RecordDefect, RecordView, Ticket, TicketResult,
         Watermark,
@@ -114,7 +114,7 @@ impl Partition {
         self.last.is_some()
             && self
                 .end
-                .is_some_and(|end| self.watermark.next() > Some(end))
+                .is_some_and(|end| self.watermark.next() >= Some(end))
     }
 
     /// Records that the client is at the end. `position` is that of the client, which has also passed
@@ -144,11 +144,7 @@ pub(super) fn view_of<'a>(polled: &'a BorrowedMessage<'_>) -> RecordView<'a> {
     RecordView {
         key: polled.key(),
         value: polled.payload(),
-        position: LogPosition {
-            partition: polled.partition(),
-            offset: polled.offset(),
-            timestamp: polled.timestamp().to_millis().map(Timestamp::from_millis),
-        },
+        position: position_of(polled),
     }
 }
 

@@ -423,6 +423,11 @@ impl PartitionTable {
             .sum()
     }
 
+    /// Returns the end of a partition, if the source stops there.
+    pub(super) fn end_of(&self, partition: i32) -> Option<i64> {
+        self.partitions.get(&partition)?.end
+    }
+
     /// Records an end signal at `offset`. `position` is that of the client.
     pub(super) fn mark_end(&mut self, partition: i32, offset: i64, position: Option<i64>) {
         if let Some(partition) = self.partitions.get_mut(&partition) {

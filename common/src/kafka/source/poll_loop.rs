@@ -24,6 +24,9 @@ use crate::{
 /// Maximum wait of one poll.
 const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 
+/// The same for a source with an end, which notices only between two polls that its work is done.
+const ENDING_POLL_TIMEOUT: Duration = Duration::from_millis(10);
+
 /// Interval of commits for partitions without a transaction in flight, and of due commits.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,16 +38,29 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 const BURST_RECORDS: usize = 1_000;
 const BURST_BYTES: usize = 1 << 20;
 
+/// How the work of a client has ended.
+pub(super) enum ClientEnd {
+    /// It has failed in a way that a client with these settings can cure. The channel is still open.
+    Curable(KafkaSettings),
+    /// The coordinator knows that it has left the group, so nothing needs to wait until it is closed.
+    Left,
+    /// It can still be a member until it is closed.
+    Stopped,
+}
+
 /// Polls until the source is stopped, reaches its end, or fails. Then drains and commits.
-///
-/// Returns the settings for a new client if that can cure the failure. The channel then stays open.
 pub(super) fn poll_until_ended(
     consumer: &BaseConsumer<GroupContext>,
     stop: &AtomicBool,
-) -> Option<KafkaSettings> {
+) -> ClientEnd {
     let group: &GroupContext = consumer.context();
     let until_end = group.state().settings.end == SourceEnd::EndOfTopic;
     let linger = group.state().settings.end_linger;
+    let poll_timeout = if until_end {
+        ENDING_POLL_TIMEOUT
+    } else {
+        POLL_TIMEOUT
+    };
     let topic = group.state().topic.clone();
     let group_name = group.state().settings.group.clone();
     let access = TopicAccess::to("Read", &topic).in_group(&group_name);
@@ -84,7 +100,7 @@ pub(super) fn poll_until_ended(
             since_finished = None;
         }
 
-        let mut polled = poll_burst(consumer, group, access);
+        let mut polled = poll_burst(consumer, group, access, poll_timeout);
         if group.reach.has_lost_coordinator() {
             polled = polled.and(Err(Fault::unavailable("cannot reach the coordinator")));
         }
@@ -102,7 +118,7 @@ pub(super) fn poll_until_ended(
                 if !remaining.is_empty() {
                     group.hand_over(consumer, &remaining);
                 }
-                return Some(kafka);
+                return ClientEnd::Curable(kafka);
             }
             group.state().send(SourceItem::Failed(fault));
             break;
@@ -116,8 +132,13 @@ pub(super) fn poll_until_ended(
     // leaving its group.
     if partitions.is_empty() {
         group.leave(consumer);
+    } else if since_finished.is_some() {
+        group.leave(consumer);
+        if group.has_left(consumer, partitions) {
+            return ClientEnd::Left;
+        }
     }
-    None
+    ClientEnd::Stopped
 }
 
 /// Polls up to one burst of records and filters them. Only the first poll waits.
@@ -132,10 +153,10 @@ fn poll_burst(
     consumer: &BaseConsumer<GroupContext>,
     group: &GroupContext,
     access: TopicAccess<'_>,
+    mut wait: Duration,
 ) -> Result<(), Fault> {
     let mut burst = Vec::with_capacity(BURST_RECORDS);
     let mut bytes = 0;
-    let mut wait = POLL_TIMEOUT;
     let mut result = Ok(());
 
     while burst.len() < BURST_RECORDS && bytes < BURST_BYTES && result.is_ok() {

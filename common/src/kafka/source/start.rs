@@ -158,6 +158,11 @@ pub(super) fn choose(
         };
         let start = keeper.start_labelled(id, committed, Some(group_offset.metadata()));
 
+        // With nothing to read, the signal of the client would only come after the wait of a fetch.
+        if table.end_of(id) == Some(start) {
+            table.mark_end(id, start, None);
+        }
+
         // Without an offset, the client would begin at the first record, and not report earlier ones
         // as deleted.
         if start != committed || committed == 0 {
