@@ -60,12 +60,15 @@ impl PublishJob {
     /// Checks the settings, opens the topic and the store, and builds the publisher with what it
     /// needs to compare, patch and delete.
     #[inline(never)]
-    fn boxed_open(self) -> JobFuture<OpenPublish> {
+    fn boxed_open(mut self) -> JobFuture<OpenPublish> {
         Box::pin(async move {
             self.check()?;
             let event_timeout = self.checked_event_timeout()?;
             let mut settings = self.resolved_settings()?;
             settings.validate(None)?;
+            if self.deletes_missing {
+                self.connection = self.connection.keeping_own_records(&settings.spool);
+            }
             let connection = &self.connection;
             let is_local = connection.place().is_local();
             let notices = self.first_notices();

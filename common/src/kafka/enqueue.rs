@@ -16,9 +16,10 @@ use super::{
     polled_producer::PolledProducer,
     pool::PooledClient,
     reach::{BrokerReach, notes_errors},
+    reader::position_of,
     statistics::ClientMetrics,
 };
-use crate::stream::{Header, OutgoingRecord};
+use crate::stream::{Header, LogPosition, OutgoingRecord};
 
 /// Producer that reports its deliveries, and whose statistics are exported as metrics.
 pub(super) type MeasuredProducer = PolledProducer<WriterContext>;
@@ -26,7 +27,7 @@ pub(super) type MeasuredProducer = PolledProducer<WriterContext>;
 impl PooledClient for MeasuredProducer {}
 
 /// Number of a record, and the result of its delivery.
-pub(super) type DeliveryReport = (usize, Result<(), KafkaError>);
+pub(super) type DeliveryReport = (usize, Result<LogPosition, KafkaError>);
 
 /// Number of a record, and where its report goes.
 pub(super) type DeliveryAddress = (usize, mpsc::UnboundedSender<DeliveryReport>);
@@ -60,7 +61,7 @@ impl ProducerContext for WriterContext {
     fn delivery(&self, result: &DeliveryResult<'_>, address: Box<DeliveryAddress>) {
         let (number, reports) = *address;
         let result = match result {
-            Ok(_) => Ok(()),
+            Ok(delivered) => Ok(position_of(delivered)),
             Err((error, _)) => Err(error.clone()),
         };
         let _ = reports.send((number, result));

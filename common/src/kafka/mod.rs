@@ -30,6 +30,7 @@ pub(crate) mod login_check;
 mod logins;
 mod native;
 mod offsets;
+mod own_records;
 mod partitioner;
 mod polled_producer;
 mod pool;

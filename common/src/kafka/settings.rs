@@ -9,11 +9,12 @@ use super::{
     KafkaProperties, iam,
     logins::Logins,
     native,
+    own_records::OwnRecords,
     partitioner::refresh_often,
     pool::{ClientPool, PooledClient},
     security, statistics, token_file,
 };
-use crate::{Digest, Fault, Setting, limits};
+use crate::{Digest, Fault, Setting, Spool, limits};
 
 /// Default delivery timeout of a record, in milliseconds.
 const DELIVERY_MS: &str = "120000";
@@ -59,6 +60,8 @@ pub struct KafkaSettings {
     pub(super) shares_producers: bool,
     /// Size of what a member fetches ahead, in bytes, if its job is one of many in the process.
     pub(super) prefetch_bytes: Option<usize>,
+    /// What the writer of the job keeps for its reader, if they have only one topic.
+    pub(super) own_records: Option<Arc<OwnRecords>>,
 }
 
 impl<S: AsRef<str>> From<S> for KafkaSettings {
@@ -193,6 +196,17 @@ impl KafkaSettings {
     pub fn for_one_of_many(&self, prefetch_bytes: usize) -> Self {
         Self {
             prefetch_bytes: Some(prefetch_bytes),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the settings for a job that writes one topic, and then reads it. If that was empty, the first read takes
+    /// the records from temporary files.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeping_own_records(&self, spool: &Spool) -> Self {
+        Self {
+            own_records: Some(Arc::new(OwnRecords::new(spool))),
             ..self.clone()
         }
     }

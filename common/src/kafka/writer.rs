@@ -38,6 +38,7 @@ use super::{
     fault::is_unknown_topic,
     native,
     partitioner::{PARTITION_CHECK_INTERVAL, PartitionCheck},
+    pool::drop_unawaited,
     producer_factory::ProducerFactory,
 };
 use crate::{
@@ -298,8 +299,7 @@ impl ProducerTask {
         }
 
         self.settle_all().await;
-        // Dropping the client blocks until its threads end, so do it outside async threads.
-        tokio::task::spawn_blocking(move || drop(self.producer));
+        drop_unawaited(self.producer);
     }
 
     /// Sends the records of one command. They skip the linger time if they come after a pause, and no
@@ -365,7 +365,7 @@ impl ProducerTask {
     fn use_client(&mut self, producer: Arc<MeasuredProducer>) {
         if !Arc::ptr_eq(&producer, &self.producer) {
             let old = std::mem::replace(&mut self.producer, producer);
-            tokio::task::spawn_blocking(move || drop(old));
+            drop_unawaited(old);
             // Without a known id, the next check does not report a recreated topic for the new client.
             self.check.topic_id = None;
         }
@@ -438,8 +438,11 @@ impl ProducerTask {
             return;
         };
         match result {
-            Ok(()) => {
+            Ok(position) => {
                 self.rebuilds = 0;
+                if let Some(own) = &self.factory.settings.own_records {
+                    own.add(self.check.topic_id, position, &sent.record);
+                }
                 sent.complete(Ok(()));
             }
             Err(error) if !has_timed_out(&error) && self.needs_new_client(&error) => {
@@ -523,7 +526,7 @@ impl ProducerTask {
                 continue;
             };
             match result {
-                Ok(()) => sent.complete(Ok(())),
+                Ok(_) => sent.complete(Ok(())),
                 Err(error) if has_timed_out(&error) => {
                     sent.complete(Err(self.factory.fault(&error)))
                 }

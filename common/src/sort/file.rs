@@ -43,7 +43,7 @@ impl Drop for MemoryShare {
 /// Bytes in the directory of a [`Spool`]. The file has no name, and ends with its process.
 #[derive(Debug, Default)]
 pub struct ScratchFile {
-    spool: Spool,
+    pub(super) spool: Spool,
     file: Option<File>,
     /// Length of the file.
     written: u64,
@@ -95,6 +95,14 @@ impl ScratchFile {
         self.tail.clear();
         self.tail.shrink_to(2 * WRITE_BYTES);
         Ok(())
+    }
+
+    /// Adds numbers at the end.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written.
+    pub fn append_numbers<const N: usize>(&mut self, numbers: [u64; N]) -> io::Result<()> {
+        self.append(numbers.map(u64::to_le_bytes).as_flattened())
     }
 
     /// Fills a buffer with the bytes at an offset.

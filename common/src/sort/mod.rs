@@ -5,6 +5,7 @@
 
 mod file;
 mod merge;
+mod reader;
 
 use std::{io, sync::Arc};
 
@@ -12,6 +13,7 @@ use crate::Spool;
 pub use file::ScratchFile;
 pub use merge::{RecordCursor, SortedRecords};
 use merge::{Run, Runs};
+pub use reader::ScratchReader;
 
 /// Size of a run, with the list that is sorted, in bytes.
 const RUN_BYTES: usize = 16 << 20;

@@ -15,6 +15,8 @@ pub(super) struct PreparedEvent {
     pub(super) source: Arc<str>,
     pub(super) location: SourceLocation,
     pub(super) envelope: Envelope,
+    /// Result of [`Envelope::encode`], if it is known and the envelope cannot change any more.
+    pub(super) encoded: Option<Bytes>,
     /// Result of [`EventGate::digest`](super::EventGate::digest).
     pub(super) digest: Option<i64>,
     /// Whether the source has given the event its id.
@@ -48,6 +50,7 @@ impl PreparedEvent {
             source,
             location,
             envelope,
+            encoded: None,
             digest: None,
             has_own_id: false,
             text: None,

@@ -5,11 +5,12 @@
 
 use std::{collections::VecDeque, future::ready, io, sync::Arc};
 
-use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use geoclaim_common::{
-    Body, ClaimCheck, Envelope, Fault, Setting, Spool, sort::ScratchFile, spool::SpoolBuffer,
-    task::in_task, telemetry::trace,
+    Body, ClaimCheck, Envelope, Fault, Setting, Spool,
+    sort::{ScratchFile, ScratchReader},
+    task::in_task,
+    telemetry::trace,
 };
 use geoclaim_sources::read::SourceLocation;
 use tokio::{runtime::Handle, sync::mpsc};
@@ -24,9 +25,6 @@ use super::{
 };
 use crate::put::Putter;
 
-/// Size of the pieces in which a body is read, in bytes.
-const PIECE_BYTES: u64 = 1 << 20;
-
 /// Queue of events in a temporary file.
 ///
 /// An event is eight numbers: the index of its source, its location, and the lengths of the three parts that follow.
@@ -35,8 +33,6 @@ pub(super) struct HeldEvents {
     file: ScratchFile,
     spool: Spool,
     count: u64,
-    /// Offset of the next byte to read.
-    position: u64,
     sources: Vec<Arc<str>>,
     /// Claim checks of the bodies. That of an envelope can name another compression.
     claims: VecDeque<ClaimCheck>,
@@ -48,7 +44,6 @@ impl HeldEvents {
             file: ScratchFile::new(spool),
             spool: spool.clone(),
             count: 0,
-            position: 0,
             sources: Vec::new(),
             claims: VecDeque::new(),
         }
@@ -78,9 +73,8 @@ impl HeldEvents {
         let source = self.sources.len() as u64 - 1;
         let numbers = [source, place.index, place.offset, place.line, place.column];
         let lengths = parts.map(|part| part.len() as u64);
-        for number in numbers.into_iter().chain(lengths) {
-            self.file.append(&number.to_le_bytes()).map_err(unusable)?;
-        }
+        self.file.append_numbers(numbers).map_err(unusable)?;
+        self.file.append_numbers(lengths).map_err(unusable)?;
         for part in parts {
             self.file.append(part).map_err(unusable)?;
         }
@@ -126,18 +120,21 @@ impl HeldEvents {
         let dispatch = tracing::dispatcher::get_default(Clone::clone);
         tokio::task::spawn_blocking(move || {
             let _dispatch = tracing::dispatcher::set_default(&dispatch);
+            let mut file = ScratchReader::new(std::mem::take(&mut self.file));
             for _ in 0..self.count {
-                let event = self.read_event(&room, &runtime).map_err(|fault| {
-                    let problem = fault.detail.clone();
-                    let mut failure = UnpublishedEvent::failed(
-                        "",
-                        SourceLocation::default(),
-                        String::new(),
-                        problem,
-                    );
-                    failure.stop = Some(fault);
-                    Box::new(failure)
-                });
+                let event = self
+                    .read_event(&mut file, &room, &runtime)
+                    .map_err(|fault| {
+                        let problem = fault.detail.clone();
+                        let mut failure = UnpublishedEvent::failed(
+                            "",
+                            SourceLocation::default(),
+                            String::new(),
+                            problem,
+                        );
+                        failure.stop = Some(fault);
+                        Box::new(failure)
+                    });
                 let has_failed = event.is_err();
                 if sender.blocking_send(event).is_err() || has_failed {
                     return;
@@ -149,15 +146,15 @@ impl HeldEvents {
 
     fn read_event(
         &mut self,
+        file: &mut ScratchReader,
         room: &BodyRoom,
         runtime: &Handle,
     ) -> Result<Box<PreparedEvent>, Fault> {
-        let mut numbers = [[0; 8]; 8];
-        self.read(numbers.as_flattened_mut())?;
-        let [source, index, offset, line, column, lengths @ ..] = numbers.map(u64::from_le_bytes);
-        let mut value = self.read_part(lengths[0])?;
-        let mut text = self.read_part(lengths[1])?;
-        let encoded = self.read_part(lengths[2])?;
+        let [source, index, offset, line, column, lengths @ ..] =
+            file.numbers::<8>().map_err(unusable)?;
+        let mut value = file.take(lengths[0]).map_err(unusable)?;
+        let mut text = file.take(lengths[1]).map_err(unusable)?;
+        let encoded = file.take(lengths[2]).map_err(unusable)?;
 
         let is_inline = text.is_empty();
         let counted = if is_inline { &mut value } else { &mut text };
@@ -175,29 +172,13 @@ impl HeldEvents {
 
         let mut event = PreparedEvent::new(source, location, envelope, share, span);
         event.is_decided = true;
-        if !is_inline && let Some(claim) = self.claims.pop_front() {
+        if is_inline {
+            event.encoded = Some(value);
+        } else if let Some(claim) = self.claims.pop_front() {
             event.text = Some(text.clone());
             event.unstored = Some(Box::new(Body::restored(claim, text, encoded)));
         }
         Ok(Box::new(event))
-    }
-
-    /// Reads the next bytes. As many as the spool takes stay in a file.
-    fn read_part(&mut self, length: u64) -> Result<Bytes, Fault> {
-        let end = self.position + length;
-        let mut part = SpoolBuffer::new(self.spool.clone(), length as usize);
-        while self.position < end {
-            let mut piece = vec![0; PIECE_BYTES.min(end - self.position) as usize];
-            self.read(&mut piece)?;
-            part.push(&piece);
-        }
-        part.finish().map_err(unusable)
-    }
-
-    fn read(&mut self, buffer: &mut [u8]) -> Result<(), Fault> {
-        self.file.read(self.position, buffer).map_err(unusable)?;
-        self.position += buffer.len() as u64;
-        Ok(())
     }
 }
 

@@ -8,6 +8,7 @@ use geoclaim_common::{
     Body, Fault, FaultKind, Setting,
     budget::Reservation,
     clock::Stopwatch,
+    envelope::EnvelopeForm,
     limits,
     stream::{OutgoingRecord, PendingWrite},
     telemetry::{metrics, trace},
@@ -100,7 +101,14 @@ impl Publisher {
         trace::identify(&event.span, &event.envelope);
 
         let send_span = trace::send(&event.span, self.topic.as_deref());
-        let mut record = record_of(&event.envelope, self.settings.form);
+        let mut record = match (event.encoded, self.settings.form) {
+            (Some(value), EnvelopeForm::Geoclaim) => OutgoingRecord {
+                key: Some(event.envelope.feature_id.clone().into()),
+                value: Some(value),
+                headers: Vec::new(),
+            },
+            (_, form) => record_of(&event.envelope, form),
+        };
         // The trace headers are added only if the record stays within its limit.
         let max_bytes = match event.stored {
             Some(_) => limits::CLAIM_RECORD_BYTES - 1,
