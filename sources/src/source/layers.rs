@@ -224,7 +224,9 @@ impl FileLayer {
             ..
         } = match self {
             Self::Gdal(layer) => {
-                return layer.copy_to_geopackage(options, opening);
+                return layer
+                    .copy_to_geopackage(options, opening)
+                    .map(LayerRows::of_copy);
             }
             Self::Table(layer) => layer,
         };
@@ -247,7 +249,7 @@ impl FileLayer {
         if state.is_some_and(|state| state != gdal::file_state(&file)) {
             return Err("GDAL must read this layer, and the file has changed since the other tables were read; hint: try again".to_owned());
         }
-        Ok(copy)
+        Ok(LayerRows::of_copy(copy))
     }
 }
 

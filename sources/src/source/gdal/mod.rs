@@ -19,7 +19,7 @@ pub(super) use shapefile::ShapefileFacts;
 
 use super::{
     FileOptions, Opening,
-    gpkg::{GpkgSnapshot, GpkgTable, LayerRows, declared_key},
+    gpkg::{GpkgSnapshot, GpkgTable, declared_key},
     names::extension,
 };
 use crate::{identity::IdRule, read::NoteKind};
@@ -49,6 +49,18 @@ pub(super) type FileState = Vec<(u64, Option<Duration>)>;
 
 /// A run of `ogr2ogr`, and the table if it has made one.
 type CopyRun = (GdalRun, Result<GpkgTable, String>);
+
+/// Layer in a temporary GeoPackage.
+pub(super) struct LayerCopy {
+    pub(super) table: GpkgTable,
+    /// Whether the file has a number for each feature. Otherwise, the keys count its rows.
+    pub(super) has_stored_keys: bool,
+    /// Whether a null stands for an absent value.
+    pub(super) omits_nulls: bool,
+    pub(super) shapefile: Option<ShapefileFacts>,
+    pub(super) geometry_name: Option<String>,
+    pub(super) converter: GeometryConverter,
+}
 
 /// Lets GDAL convert the geometries of a layer.
 #[derive(Debug)]
@@ -156,7 +168,7 @@ impl GdalLayer {
         mut self,
         options: &FileOptions,
         opening: &Opening,
-    ) -> Result<LayerRows, String> {
+    ) -> Result<LayerCopy, String> {
         self.state_before_reading = file_state(&self.dataset);
         let suffix = extension(&self.dataset);
         let mut shapefile = if suffix == "shp" {
@@ -207,16 +219,14 @@ impl GdalLayer {
         // same.
         let has_unset =
             ["fgb", "tab", "mif"].contains(&&*suffix) && opening.run.id_rule == IdRule::Content;
-        let has_stored_keys = self.summary.key.is_some();
-        let geometry_name = self.summary.geometry_name.clone();
-
-        let mut copy = LayerRows::new(table, self.converter(options, opening));
-        copy.is_of_gdal = true;
-        copy.has_stored_keys = has_stored_keys;
-        copy.geometry_name = geometry_name;
-        copy.omits_nulls = has_unset || ["kml", "gpx"].contains(&&*suffix);
-        copy.shapefile = shapefile;
-        Ok(copy)
+        Ok(LayerCopy {
+            table,
+            has_stored_keys: self.summary.key.is_some(),
+            omits_nulls: has_unset || ["kml", "gpx"].contains(&&*suffix),
+            shapefile,
+            geometry_name: self.summary.geometry_name.clone(),
+            converter: self.converter(options, opening),
+        })
     }
 
     fn report_warnings(&self, run: &GdalRun, opening: &Opening) {

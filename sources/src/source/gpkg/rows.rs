@@ -2,7 +2,7 @@
 
 use geoclaim_common::{
     schema::{ColumnType, SchemaColumn},
-    values::{Cell, CellType, JsonWriter},
+    values::{Cell, CellType},
 };
 use geoclaim_geometry::system::WGS_84;
 use std::{io, sync::Arc};
@@ -25,7 +25,7 @@ use crate::{
     read::{CrsRule, FOR_THE_OWNER, NoteKind, with_row_id},
     source::{
         Opening,
-        gdal::{GeometryConverter, ShapefileFacts},
+        gdal::{GeometryConverter, LayerCopy, ShapefileFacts},
         run::InputRun,
     },
     table::{BatchBuilder, FeatureWriter, TableOutput},
@@ -52,8 +52,8 @@ pub(in crate::source) struct LayerRows {
     /// Whether the file has a number for each feature. Otherwise, the keys count its rows.
     pub(in crate::source) has_stored_keys: bool,
     /// Whether the format has no null, and such a value stands for an absent one.
-    pub(in crate::source) omits_nulls: bool,
-    pub(in crate::source) shapefile: Option<ShapefileFacts>,
+    omits_nulls: bool,
+    shapefile: Option<ShapefileFacts>,
     /// Whether the table is a temporary copy that GDAL has made.
     pub(in crate::source) is_of_gdal: bool,
     /// Name of the geometry column in the source.
@@ -80,6 +80,17 @@ impl LayerRows {
                 is_projected,
                 is_plausible: false,
             },
+        }
+    }
+
+    pub(in crate::source) fn of_copy(copy: LayerCopy) -> Self {
+        Self {
+            has_stored_keys: copy.has_stored_keys,
+            omits_nulls: copy.omits_nulls,
+            shapefile: copy.shapefile,
+            is_of_gdal: true,
+            geometry_name: copy.geometry_name,
+            ..Self::new(copy.table, copy.converter)
         }
     }
 
@@ -349,7 +360,9 @@ fn cell_at<'r>(row: &'r Row<'_>, table: &GpkgTable, index: usize) -> Option<Cell
 fn id_in(row: &Row<'_>, table: &GpkgTable, columns: &[usize]) -> Option<String> {
     let mut values = Vec::new();
     for index in columns {
-        values.push(JsonWriter::default().text(&cell_at(row, table, *index)?));
+        let mut json = Vec::new();
+        cell_at(row, table, *index)?.write(&mut json);
+        values.push(json);
     }
     joined_id(&values)
 }
