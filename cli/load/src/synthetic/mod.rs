@@ -42,7 +42,6 @@ pub struct EventMix {
     pub seed: u64,
 }
 
-#[cfg(test)]
 impl Default for EventMix {
     fn default() -> Self {
         Self {

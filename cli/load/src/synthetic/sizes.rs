@@ -27,7 +27,6 @@ const TAIL: f64 = 0.85;
 /// Smallest size: a feature with four vertices.
 const SMALLEST_BYTES: f64 = 200.0;
 
-#[cfg(test)]
 impl Default for SizeMix {
     fn default() -> Self {
         Self {
