@@ -14,7 +14,7 @@ use super::{
 use crate::{
     CopyGap,
     copy::{CopyStamp, LoadEnd, LoadKind, RegionalCopy},
-    state::{CurrentState, committed_offset},
+    state::CurrentState,
     topics::blocking,
 };
 
@@ -159,7 +159,7 @@ impl JobParts {
             start
                 .positions
                 .get(id)
-                .is_none_or(|position| committed_offset(position) != *next)
+                .is_none_or(|position| crate::state::committed_offset(position) != *next)
         });
         self.commit(next).await;
         // Only an output of envelopes loses the features whose deletions have expired.
