@@ -179,12 +179,16 @@ impl<'a> Attribute<'a> {
     }
 }
 
+fn may_have_column(property: &str) -> bool {
+    property.len() <= MAX_PROPERTY_BYTES && !property.contains('\0')
+}
+
 /// Returns the properties of a feature by name.
 pub(super) fn attributes(properties: Option<&str>) -> FeatureAttributes<'_> {
     let mut attributes = FeatureAttributes::new();
     // Of several members with one name, the last counts.
     for (name, value) in properties.and_then(members).unwrap_or_default() {
-        if name.len() <= MAX_PROPERTY_BYTES && !name.contains('\0') {
+        if may_have_column(&name) {
             attributes.insert(name, Attribute::of(value));
         }
     }

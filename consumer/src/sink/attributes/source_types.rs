@@ -18,7 +18,7 @@ use geoclaim_common::{
 };
 use serde_json::value::RawValue;
 
-use super::{Attribute, AttributeColumns, AttributeType, FeatureAttributes};
+use super::{Attribute, AttributeColumns, AttributeType, FeatureAttributes, may_have_column};
 use crate::sink::Change;
 
 /// Maximum number of dimensions of an array in PostgreSQL.
@@ -201,7 +201,7 @@ pub fn unexpected_properties(types: &[DatabaseColumn], batch: &[Change]) -> BTre
                 }
                 None => false,
             };
-            if !fits {
+            if !fits && may_have_column(&property) {
                 unexpected.insert(property.into_owned());
             }
         }
