@@ -13,6 +13,9 @@ use crate::{
     table::PythonTable,
 };
 
+/// Time for which a job that has ended waits for its threads.
+const CLOSING_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// Time in which a stopped job can finish its work in flight. Dropping it then is as safe as a kill.
 const GRACE: Duration = Duration::from_secs(3);
 
@@ -130,7 +133,9 @@ fn run_work(work: BoxedWork, control: &JobControl) -> PyResult<JobOutcome> {
             () = overdue => Err(interrupted()),
         }
     });
-    runtime.shutdown_timeout(Duration::from_millis(500));
+    runtime.shutdown_timeout(CLOSING_TIMEOUT);
+    #[cfg(feature = "kafka")]
+    geoclaim_common::kafka::wait_for_closed_clients(CLOSING_TIMEOUT);
     result
 }
 

@@ -216,18 +216,6 @@ impl Connection {
         TopicTemplate::of(&self.topic)
     }
 
-    /// Returns the connection for the publisher of a whole input. Its first snapshot of a new Kafka topic takes the records
-    /// from temporary files.
-    #[doc(hidden)]
-    #[cfg_attr(not(feature = "kafka"), allow(unused_mut, unused_variables))]
-    pub fn keeping_own_records(mut self, spool: &Spool) -> Self {
-        #[cfg(feature = "kafka")]
-        if let TopicPlace::Kafka(kafka) = &mut self.place {
-            *kafka = kafka.keeping_own_records(spool);
-        }
-        self
-    }
-
     /// Returns the connection for the job of a template. The jobs of its tables share their clients.
     #[doc(hidden)]
     pub fn for_tables(&self) -> Self {

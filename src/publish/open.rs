@@ -60,15 +60,12 @@ impl PublishJob {
     /// Checks the settings, opens the topic and the store, and builds the publisher with what it
     /// needs to compare, patch and delete.
     #[inline(never)]
-    fn boxed_open(mut self) -> JobFuture<OpenPublish> {
+    fn boxed_open(self) -> JobFuture<OpenPublish> {
         Box::pin(async move {
             self.check()?;
             let event_timeout = self.checked_event_timeout()?;
             let mut settings = self.resolved_settings()?;
             settings.validate(None)?;
-            if self.deletes_missing {
-                self.connection = self.connection.keeping_own_records(&settings.spool);
-            }
             let connection = &self.connection;
             let is_local = connection.place().is_local();
             let notices = self.first_notices();
@@ -336,6 +333,13 @@ impl PublishJob {
             topic_writer.enter().await?;
         }
         let uses_state = may_keep_state && state.is_kept();
+        #[cfg(feature = "kafka")]
+        if uses_state
+            && self.deletes_missing
+            && let Some(kafka) = connection.place().kafka()
+        {
+            kafka.keep_own_records(topic, &self.settings.spool);
+        }
         if !uses_state && !state.span.is_compacted {
             if matches!(self.input, JobInput::Feed(_)) {
                 notices.give(Notice::FeedWithoutState);

@@ -7,8 +7,8 @@ use rdkafka::Message as _;
 use super::{
     KafkaSettings,
     client::connect_reader,
+    closing::drop_unawaited,
     offsets::{offset_ranges, partition_ids},
-    pool::drop_unawaited,
     reader::readable_partitions,
     scan::{OffsetScan, ScanItem, ScanStep},
 };

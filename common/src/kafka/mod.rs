@@ -15,6 +15,7 @@
 
 mod bounds;
 mod client;
+mod closing;
 mod contact;
 mod enqueue;
 mod extent;
@@ -58,6 +59,7 @@ mod writer;
 
 pub use crate::limits::DEFAULT_MESSAGE_BYTES;
 pub use bounds::{PartitionBounds, bounds};
+pub use closing::wait_for_closed_clients;
 pub use extent::{RecreationWatch, TopicExtent, topic_extent};
 pub use extent::{extent_without_settings, layout_of};
 pub use follower::Follower;

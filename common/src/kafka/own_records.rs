@@ -1,9 +1,9 @@
 //! The first records of a topic as their writer has sent them, so that its first snapshot need not download them.
 //!
 //! They stand in for the log only if the broker has acknowledged each of its offsets to this writer. In any
-//! other case, and after an error of a file, the log is read.
+//! other case, and if a file cannot be written, the log is read.
 
-use std::{collections::BTreeMap, fmt, io, ops::Range};
+use std::{collections::BTreeMap, io, ops::Range};
 
 use parking_lot::Mutex;
 
@@ -16,8 +16,9 @@ use crate::{
 /// Size at which a new file begins, in bytes. Each file that is read makes room for those of its reader.
 const FILE_BYTES: u64 = 64 << 20;
 
-/// Records that a job keeps until it reads them. `None` once they are read or useless.
-pub(super) struct OwnRecords(Mutex<Option<KeptRecords>>);
+/// Records that a job keeps, by their topics. Those of a topic go once they are read or useless.
+#[derive(Default)]
+pub(super) struct OwnRecords(Mutex<BTreeMap<String, KeptRecords>>);
 
 /// A record is five numbers and two parts: partition, offset, timestamp, the lengths of key and value, and these two.
 pub(super) struct KeptRecords {
@@ -29,34 +30,42 @@ pub(super) struct KeptRecords {
 }
 
 impl OwnRecords {
-    pub(super) fn new(spool: &Spool) -> Self {
-        Self(Mutex::new(Some(KeptRecords {
+    /// Begins to keep the records of a topic.
+    pub(super) fn keep(&self, topic: &str, spool: &Spool) {
+        let kept = KeptRecords {
             spool: spool.clone(),
             files: Vec::new(),
             topic_id: None,
             ends: BTreeMap::new(),
-        })))
+        };
+        self.0.lock().insert(topic.to_owned(), kept);
     }
 
-    /// Adds a record that the topic with this id has acknowledged.
+    /// Adds a record that the topic with this name and id has acknowledged, if its records are kept.
     pub(super) fn add(
         &self,
+        topic: &str,
         topic_id: Option<u128>,
         position: LogPosition,
         record: &OutgoingRecord,
     ) {
-        self.0
-            .lock()
-            .take_if(|kept| kept.add(topic_id, position, record).is_none());
+        let mut topics = self.0.lock();
+        let all_files = topics.values().map(|kept| kept.files.len() as u64).sum();
+        if let Some(kept) = topics.get_mut(topic)
+            && kept.add(topic_id, position, record, all_files).is_none()
+        {
+            topics.remove(topic);
+        }
     }
 
-    /// Returns the records if they are exactly these ranges of the topic with this id. Later ones are not kept.
+    /// Returns the records if they are exactly these ranges of the topic with this name and id. Later ones are not kept.
     pub(super) fn take(
         &self,
+        topic: &str,
         topic_id: Option<u128>,
         ranges: &BTreeMap<i32, Range<i64>>,
     ) -> Option<KeptRecords> {
-        let kept = self.0.lock().take()?;
+        let kept = self.0.lock().remove(topic)?;
         let own = kept.ends.iter().map(|(id, end)| (id, 0..*end));
         let wanted = ranges
             .iter()
@@ -68,12 +77,14 @@ impl OwnRecords {
 }
 
 impl KeptRecords {
-    /// Returns `None` if the record is not the next of its partition, or cannot be kept.
+    /// Returns `None` if the record is not the next of its partition, or cannot be kept. The job has
+    /// `all_files` for all of its topics.
     fn add(
         &mut self,
         topic_id: Option<u128>,
         position: LogPosition,
         record: &OutgoingRecord,
+        all_files: u64,
     ) -> Option<()> {
         if self.files.is_empty() {
             self.topic_id = topic_id;
@@ -89,7 +100,7 @@ impl KeptRecords {
             .last()
             .is_none_or(|file| file.end() >= FILE_BYTES)
         {
-            if self.files.len() as u64 >= self.spool.max_bytes / FILE_BYTES {
+            if all_files >= self.spool.max_bytes / FILE_BYTES {
                 return None;
             }
             self.files.push(ScratchFile::new(&self.spool));
@@ -138,12 +149,6 @@ fn next_record(reader: &mut ScratchReader) -> io::Result<StoredRecord> {
     })
 }
 
-impl fmt::Debug for OwnRecords {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OwnRecords").finish_non_exhaustive()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,7 +157,8 @@ mod tests {
 
     /// Returns the records of a writer that has got these partitions and offsets.
     fn acknowledged(spool: &Spool, positions: &[(i32, i64)]) -> OwnRecords {
-        let own = OwnRecords::new(spool);
+        let own = OwnRecords::default();
+        own.keep("zones", spool);
         for &(partition, offset) in positions {
             let position = LogPosition {
                 partition,
@@ -164,7 +170,7 @@ mod tests {
                 value: Some(format!("{partition}/{offset}").into()),
                 headers: Vec::new(),
             };
-            own.add(TOPIC, position, &record);
+            own.add("zones", TOPIC, position, &record);
         }
         own
     }
@@ -185,7 +191,10 @@ mod tests {
             ));
             Ok(())
         };
-        own.take(TOPIC, &log).unwrap().read(&mut visit).unwrap();
+        own.take("zones", TOPIC, &log)
+            .unwrap()
+            .read(&mut visit)
+            .unwrap();
 
         let expected = [
             (0, 0, 100, "0/0".into()),
@@ -193,7 +202,7 @@ mod tests {
             (0, 1, 101, "0/1".into()),
         ];
         assert_eq!(records, expected);
-        assert!(own.take(TOPIC, &log).is_none());
+        assert!(own.take("zones", TOPIC, &log).is_none());
     }
 
     #[test]
@@ -215,8 +224,17 @@ mod tests {
         for (case, positions, range, topic_id) in cases {
             let own = acknowledged(&Spool::default(), positions);
             let log = BTreeMap::from([(0, range)]);
-            assert!(own.take(topic_id, &log).is_none(), "{case}");
+            assert!(own.take("zones", topic_id, &log).is_none(), "{case}");
         }
+    }
+
+    #[test]
+    fn another_topic_of_the_job_gets_none_of_the_records() {
+        let own = acknowledged(&Spool::default(), &[(0, 0)]);
+        let log = BTreeMap::from([(0, 0..1)]);
+
+        assert!(own.take("roads", TOPIC, &log).is_none());
+        assert!(own.take("zones", TOPIC, &log).is_some());
     }
 
     #[test]
@@ -226,6 +244,9 @@ mod tests {
             ..Spool::default()
         };
         let own = acknowledged(&spool, &[(0, 0)]);
-        assert!(own.take(TOPIC, &BTreeMap::from([(0, 0..1)])).is_none());
+        assert!(
+            own.take("zones", TOPIC, &BTreeMap::from([(0, 0..1)]))
+                .is_none()
+        );
     }
 }

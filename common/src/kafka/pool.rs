@@ -18,7 +18,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::logins::Logins;
+use super::{closing::drop_unawaited, logins::Logins, own_records::OwnRecords};
 use crate::{Digest, Fault, clock::Stopwatch};
 
 /// Time without use after which a client is closed. An idle consumer sends a request at least once
@@ -43,6 +43,7 @@ pub(super) struct ClientPool {
     /// Dropping this sender stops the thread that tends the clients.
     tending: Mutex<Option<mpsc::Sender<()>>>,
     pub(super) logins: Arc<Logins>,
+    pub(super) own_records: OwnRecords,
     process: u32,
 }
 
@@ -52,6 +53,7 @@ impl ClientPool {
             clients: Mutex::default(),
             tending: Mutex::default(),
             logins: Arc::default(),
+            own_records: OwnRecords::default(),
             process: process::id(),
         })
     }
@@ -130,13 +132,6 @@ impl Drop for ClientPool {
             drop_unawaited(clients);
         }
     }
-}
-
-/// Closes clients that have nothing left to send, on a thread for which neither a job nor a runtime waits. The
-/// binding notices the end of a client up to 100 ms late.
-pub(super) fn drop_unawaited(clients: impl Send + 'static) {
-    // If no thread can be started, they are dropped here.
-    let _ = thread::Builder::new().spawn(move || drop(clients));
 }
 
 impl fmt::Debug for ClientPool {

@@ -73,8 +73,8 @@ pub fn read_ranges(
         .values()
         .any(|range| range.end - range.start >= LONG_RECORDS);
     let layout = layout_of(settings, topic)?;
-    if let Some(own) = &settings.own_records
-        && let Some(records) = own.take(layout.0, ranges)
+    if let Some(pool) = settings.pool()
+        && let Some(records) = pool.own_records.take(topic, layout.0, ranges)
     {
         records.read(visit)?;
         return Ok(true);

@@ -8,10 +8,10 @@ use rdkafka::{Message, message::BorrowedMessage};
 use super::{
     KafkaSettings,
     client::{REQUEST_TIMEOUT, RETRY_PAUSE, connect_reader, topic_metadata},
+    closing::drop_unawaited,
     contact::with_metadata,
     native,
     offsets::{offset_ranges, partition_count, partition_ids},
-    pool::drop_unawaited,
     scan::{OffsetScan, ScanItem, ScanStep},
     topics::topic_missing,
     unreadable::UnreadableRecords,

@@ -7,8 +7,8 @@ use rdkafka::{Offset, TopicPartitionList, consumer::Consumer as _};
 use super::{
     KafkaSettings,
     client::{REQUEST_TIMEOUT, connect},
+    closing::drop_unawaited,
     native,
-    pool::drop_unawaited,
 };
 use crate::{Fault, Timestamp};
 

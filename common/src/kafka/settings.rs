@@ -9,7 +9,6 @@ use super::{
     KafkaProperties, iam,
     logins::Logins,
     native,
-    own_records::OwnRecords,
     partitioner::refresh_often,
     pool::{ClientPool, PooledClient},
     security, statistics, token_file,
@@ -60,8 +59,6 @@ pub struct KafkaSettings {
     pub(super) shares_producers: bool,
     /// Size of what a member fetches ahead, in bytes, if its job is one of many in the process.
     pub(super) prefetch_bytes: Option<usize>,
-    /// What the writer of the job keeps for its reader, if they have only one topic.
-    pub(super) own_records: Option<Arc<OwnRecords>>,
 }
 
 impl<S: AsRef<str>> From<S> for KafkaSettings {
@@ -200,14 +197,11 @@ impl KafkaSettings {
         }
     }
 
-    /// Returns the settings for a job that writes one topic, and then reads it. If that was empty, the first read takes
-    /// the records from temporary files.
+    /// Lets the job keep what it writes to a topic. If that was empty, its next read takes the records from temporary files.
     #[doc(hidden)]
-    #[must_use]
-    pub fn keeping_own_records(&self, spool: &Spool) -> Self {
-        Self {
-            own_records: Some(Arc::new(OwnRecords::new(spool))),
-            ..self.clone()
+    pub fn keep_own_records(&self, topic: &str, spool: &Spool) {
+        if let Some(pool) = self.pool() {
+            pool.own_records.keep(topic, spool);
         }
     }
 
@@ -231,7 +225,7 @@ impl KafkaSettings {
             .unwrap_or_default()
     }
 
-    fn pool(&self) -> Option<&Arc<ClientPool>> {
+    pub(super) fn pool(&self) -> Option<&Arc<ClientPool>> {
         self.pool.as_ref().filter(|pool| !pool.is_inherited())
     }
 

@@ -34,11 +34,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::{
     KafkaSettings,
+    closing::drop_unawaited,
     enqueue::{DeliveryReport, MeasuredProducer, enqueue},
     fault::is_unknown_topic,
     native,
     partitioner::{PARTITION_CHECK_INTERVAL, PartitionCheck},
-    pool::drop_unawaited,
     producer_factory::ProducerFactory,
 };
 use crate::{
@@ -440,8 +440,10 @@ impl ProducerTask {
         match result {
             Ok(position) => {
                 self.rebuilds = 0;
-                if let Some(own) = &self.factory.settings.own_records {
-                    own.add(self.check.topic_id, position, &sent.record);
+                if let Some(pool) = self.factory.settings.pool() {
+                    let topic = &self.factory.topic;
+                    pool.own_records
+                        .add(topic, self.check.topic_id, position, &sent.record);
                 }
                 sent.complete(Ok(()));
             }

@@ -94,7 +94,7 @@ fn system_authorities() -> Option<Vec<reqwest::Certificate>> {
     }
 
     // In a forked child, the lock can be held for good.
-    let mut last = LAST.try_lock()?;
+    let mut last = LAST.try_lock_for(Duration::from_millis(100))?;
     let places = [SYSTEM_AUTHORITIES, "SSL_CERT_DIR"].map(std::env::var_os);
     last.take_if(|last| last.places != places || last.age.elapsed() > SHARING_TIME);
     let SystemAuthorities { certificates, .. } = last.get_or_insert_with(|| SystemAuthorities {

@@ -128,7 +128,7 @@ impl PublishJob {
 impl TableFollower {
     /// Checks the table, and opens the topic and the store.
     pub(super) async fn open(
-        mut job: PublishJob,
+        job: PublishJob,
         settings: PublishSettings,
         table: FollowedTable,
         share: Arc<FollowerShare>,
@@ -141,7 +141,6 @@ impl TableFollower {
         }
 
         warn_of_unusable_spool(&settings.spool);
-        job.connection = job.connection.keeping_own_records(&settings.spool);
         let (deletions, state) = job
             .open_for_follower(&settings, job.first_notices())
             .await?;

@@ -96,7 +96,7 @@ def measure_backlog(variants: list[Variant], count: int, rounds: int, figures: F
         return b"".join(line_of(mark | {"id": f"mark {index}"}) for index in range(MARKS))
 
     with new_site(variants[0]) as site:
-        regions = {}
+        regions: dict[tuple[str, str], Job] = {}
         for variant in variants:
             site.variant = variant
             for name, box in [("no building", "100,0,101,1"), ("all buildings", "-1,0,101,61")]:

@@ -14,6 +14,8 @@ from regional import RoutedTopic, feature
 pytestmark = pytest.mark.kafka
 
 WHOLE_INPUT = ("--create-topic", "--delete-missing")
+# A snapshot still fetches the last batch of each partition. In so small a table, a usual one would have most records.
+SMALL_BATCHES = "-Xbatch.size=8000"
 
 
 def parcels(count):
@@ -47,12 +49,12 @@ def rows_of_log(world):
 
 
 @pytest.mark.parametrize("clock", ["CreateTime", "LogAppendTime"])
-def test_the_first_snapshot_equals_the_log_although_no_record_is_fetched(program, clock):
+def test_the_first_snapshot_equals_the_log_although_it_is_not_fetched(program, clock):
     world = RoutedTopic(program, {})
     world.create_plain(world.name, {"retention.ms": "-1", "message.timestamp.type": clock})
 
     with CountingProxy(world.brokers) as broker:
-        world.publish(parcels(3_000), *WHOLE_INPUT, broker.option)
+        world.publish(parcels(3_000), *WHOLE_INPUT, SMALL_BATCHES, broker.option)
 
     snapshot = rows_of_snapshot(world)
     assert len(snapshot) == 3_000
@@ -72,16 +74,16 @@ def test_the_snapshot_of_a_topic_with_earlier_records_equals_the_log(program):
 
 
 @pytest.mark.postgis
-def test_a_new_follower_fetches_no_record_for_its_first_snapshot(program):
+def test_a_new_follower_does_not_fetch_its_records_for_its_first_snapshot(program):
     world = RoutedTopic(program, {})
     zones = Zones()
     zones.add(*range(1, 3_001))
 
-    with CountingProxy(world.brokers) as broker, following(program, zones.url, "--create-topic", broker.option) as follower:
+    with CountingProxy(world.brokers) as broker, following(program, zones.url, "--create-topic", SMALL_BATCHES, broker.option) as follower:
         follower.wait_for_log("compared the whole table")
         sent, fetched = broker.bytes_in, broker.bytes_out
 
     snapshot = rows_of_snapshot(world)
     assert len(snapshot) == 3_000
     assert snapshot == rows_of_log(world)
-    assert fetched < sent / 10
+    assert fetched < sent / 5

@@ -25,7 +25,7 @@ use std::sync::{Arc, atomic::AtomicBool};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use tokio::sync::mpsc;
 
-use super::{KafkaSettings, KafkaTopic, pool::drop_unawaited};
+use super::{KafkaSettings, KafkaTopic, closing::drop_unawaited};
 use crate::{
     Fault,
     stream::{IntoSource, PassThroughPrefilter, PolledSource, Prefilter, SourceEnd, SourceItem},
