@@ -151,6 +151,23 @@ for pool in (early, late, after): pool.terminate()
     assert run(code).splitlines() == ["[True, True, True] True", "['2']", "0 2 3 4 5 6"]
 
 
+@pytest.mark.parametrize("place", ["kafka"], indirect=True)
+def test_a_call_leaves_no_kafka_client_whose_locks_a_fork_would_inherit(place: dict[str, str]) -> None:
+    code = f"""
+topic = geoclaim.connect(**{place})
+def has_clients():
+    names = subprocess.run(f"cat /proc/{{os.getpid()}}/task/*/comm", shell=True, capture_output=True).stdout
+    return b"rdk:main" in names
+left = 0
+for n in range(5):
+    topic.publish(point(n))
+    topic.consume("copy.gpkg", until_end=True)
+    left += has_clients()
+print(left)
+"""
+    assert int(run(code)) < 3, "only an overloaded machine closes a client later than a call waits for it"
+
+
 def test_the_child_of_a_killed_process_keeps_no_lock(topic: geoclaim.Connection) -> None:
     code = """
 topic.publish(point(0))

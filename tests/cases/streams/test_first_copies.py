@@ -79,7 +79,10 @@ def test_a_new_follower_does_not_fetch_its_records_for_its_first_snapshot(progra
     zones = Zones()
     zones.add(*range(1, 3_001))
 
-    with CountingProxy(world.brokers) as broker, following(program, zones.url, "--create-topic", SMALL_BATCHES, broker.option) as follower:
+    with (
+        CountingProxy(world.brokers) as broker,
+        following(program, zones.url, "--create-topic", SMALL_BATCHES, broker.option) as follower,
+    ):
         follower.wait_for_log("compared the whole table")
         sent, fetched = broker.bytes_in, broker.bytes_out
 
