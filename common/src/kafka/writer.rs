@@ -39,6 +39,7 @@ use super::{
     fault::is_unknown_topic,
     native,
     partitioner::{PARTITION_CHECK_INTERVAL, PartitionCheck},
+    pool::ClientPool,
     producer_factory::ProducerFactory,
 };
 use crate::{
@@ -148,6 +149,7 @@ impl KafkaWriter {
         let task = ProducerTask {
             factory,
             producer,
+            pool: settings.pool().cloned(),
             check: PartitionCheck::default(),
             partitions: None,
             last_send: Stopwatch::start(),
@@ -250,6 +252,8 @@ impl UnacknowledgedRecord {
 struct ProducerTask {
     factory: ProducerFactory,
     producer: Arc<MeasuredProducer>,
+    /// The pool of the job. Asking the settings for it costs a system call.
+    pool: Option<Arc<ClientPool>>,
     check: PartitionCheck,
     /// Number of partitions when the last record was sent.
     partitions: Option<usize>,
@@ -440,7 +444,7 @@ impl ProducerTask {
         match result {
             Ok(position) => {
                 self.rebuilds = 0;
-                if let Some(pool) = self.factory.settings.pool() {
+                if let Some(pool) = &self.pool {
                     let topic = &self.factory.topic;
                     pool.own_records
                         .add(topic, self.check.topic_id, position, &sent.record);
