@@ -16,7 +16,8 @@ use crate::{
 /// Time for which a job that has ended waits for its threads.
 const CLOSING_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Time in which a stopped job can finish its work in flight. Dropping it then is as safe as a kill.
+/// Time in which a stopped job can finish its work in flight, and an ended one can close its clients. Dropping the
+/// job then is as safe as a kill.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// Result of a job: its report in JSON, why it is incomplete if it is, and its features.
@@ -134,8 +135,6 @@ fn run_work(work: BoxedWork, control: &JobControl) -> PyResult<JobOutcome> {
         }
     });
     runtime.shutdown_timeout(CLOSING_TIMEOUT);
-    #[cfg(feature = "kafka")]
-    geoclaim_common::kafka::wait_for_closed_clients(CLOSING_TIMEOUT);
     result
 }
 
@@ -176,6 +175,8 @@ impl PythonJob {
             control.state.progress.lock().take();
             let gap = control.state.gap();
             control.show_gap(move || gap.clone());
+            #[cfg(feature = "kafka")]
+            geoclaim_common::kafka::wait_for_closed_clients(GRACE);
 
             drop(counted);
             *control.state.result.lock() = ResultSlot::Ended(Some(result));
