@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{
     Content, DEFAULT_CRS, Envelope, InlineBody, InlineMember, PlainEnvelope, cloud_event, cover,
+    id::check_id,
     members::{BodyCheck, EnvelopeMembers},
 };
 use crate::{
@@ -139,26 +140,6 @@ fn take_id(
     })?;
     check_id(name, &text, max_bytes)?;
     Ok(text.into_owned())
-}
-
-/// Checks the id of a feature or an event. It must have 1 to `most` bytes and no NUL, because many
-/// databases cannot store NUL.
-///
-/// # Errors
-/// [`FaultKind::Malformed`] with the name of the id and the rule that it breaks.
-pub fn check_id(name: &str, id: &str, most: usize) -> Result<(), Fault> {
-    if id.is_empty() || id.len() > most {
-        return Err(Fault::malformed(format!(
-            "{name} has {} bytes; it must have 1 to {most}",
-            id.len()
-        )));
-    }
-    if id.contains('\0') {
-        return Err(Fault::malformed(format!(
-            "{name} must not contain the character NUL (U+0000)"
-        )));
-    }
-    Ok(())
 }
 
 /// Removes the numbers of the bbox: a list, or a string with commas in an event of CloudEvents.

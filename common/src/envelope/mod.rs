@@ -67,6 +67,7 @@ pub mod cloud_event;
 mod cover;
 mod decode;
 mod encode;
+mod id;
 mod identity;
 mod members;
 pub(crate) mod patch_check;
@@ -86,7 +87,7 @@ use geoclaim_geometry::{
 pub use cloud_event::EnvelopeForm;
 pub use cover::peek_stored_bytes;
 pub use cover::{Peek, peek, peek_body_bytes, peek_cover};
-pub use decode::check_id;
+pub use id::check_id;
 pub use identity::{Identity, peek_identity};
 pub use plain::PlainEnvelope;
 
