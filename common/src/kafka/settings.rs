@@ -433,7 +433,7 @@ impl KafkaSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::properties::REFUSED_PROPERTIES;
+    use crate::kafka::{closing::wait_for_closed_clients, properties::REFUSED_PROPERTIES};
 
     fn with(name: &str, value: &str) -> KafkaSettings {
         KafkaSettings {
@@ -499,6 +499,7 @@ mod tests {
             assert!(!Arc::ptr_eq(&client, &client_of(&other)));
         }
         drop(job);
+        wait_for_closed_clients(Duration::from_secs(30));
         assert_eq!(Arc::strong_count(&client), 1);
     }
 
