@@ -241,13 +241,16 @@ def test_other_features_pass_those_in_doubt_and_a_second_signal_ends_the_wait_fo
 
 
 def test_a_server_that_closes_idle_connections_causes_no_wait(program, service):
-    service.idle_seconds = 0.2
+    # The server closes only between the steps. A request that crosses the closing would rightly be in doubt.
+    service.closes_idle = threading.Event()
     publish(program, ["first"])
     with program.start(*LOCAL, "--sink-timeout=24h", "--concurrent-calls=4") as run:
         for step in range(3):
             source = publish(program, [f"f{step}-{number}" for number in range(20)])
-            wait_while_running(run, lambda source=source: set(source) <= set(service.table))
+            wait_while_running(run, lambda source=source: {"first", *source} <= set(service.table))
+            service.closes_idle.set()
             wait_until(lambda: not service.connections)
+            service.closes_idle.clear()
         # A request on a closed connection would be in doubt for a day, and the stop would wait for it.
         stop(run)
 

@@ -29,10 +29,11 @@ class Connection(BaseHTTPRequestHandler):
             self.server.connections.remove(self)
 
     def handle_one_request(self):
-        if self.server.idle_seconds and not select.select([self.connection], [], [], self.server.idle_seconds)[0]:
-            self.close_connection = True
-        else:
-            super().handle_one_request()
+        while self.server.closes_idle and not select.select([self.connection], [], [], 0.05)[0]:
+            if self.server.closes_idle.is_set():
+                self.close_connection = True
+                return
+        super().handle_one_request()
 
     def do_POST(self):
         length = int(self.headers["Content-Length"])
@@ -77,7 +78,7 @@ class WebService(ThreadingHTTPServer):
 
     request_queue_size = 128
     max_bytes = 1 << 30
-    idle_seconds = None
+    closes_idle = None
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Connection)
