@@ -50,10 +50,15 @@ impl OwnRecords {
         record: &OutgoingRecord,
     ) {
         let mut topics = self.0.lock();
-        let all_files = topics.values().map(|kept| kept.files.len() as u64).sum();
-        if let Some(kept) = topics.get_mut(topic)
-            && kept.add(topic_id, position, record, all_files).is_none()
-        {
+        let Some(kept) = topics.get_mut(topic) else {
+            return;
+        };
+        let (files_before, max_files) = (kept.files.len(), kept.spool.max_bytes / FILE_BYTES);
+        let is_added = kept.add(topic_id, position, record).is_some();
+        // The limit is for the files of all topics together.
+        let is_over_limit = kept.files.len() > files_before
+            && topics.values().map(|it| it.files.len() as u64).sum::<u64>() > max_files;
+        if !is_added || is_over_limit {
             topics.remove(topic);
         }
     }
@@ -77,14 +82,12 @@ impl OwnRecords {
 }
 
 impl KeptRecords {
-    /// Returns `None` if the record is not the next of its partition, or cannot be kept. The job has
-    /// `all_files` for all of its topics.
+    /// Returns `None` if the record is not the next of its partition, or cannot be kept.
     fn add(
         &mut self,
         topic_id: Option<u128>,
         position: LogPosition,
         record: &OutgoingRecord,
-        all_files: u64,
     ) -> Option<()> {
         if self.files.is_empty() {
             self.topic_id = topic_id;
@@ -100,9 +103,6 @@ impl KeptRecords {
             .last()
             .is_none_or(|file| file.end() >= FILE_BYTES)
         {
-            if all_files >= self.spool.max_bytes / FILE_BYTES {
-                return None;
-            }
             self.files.push(ScratchFile::new(&self.spool));
         }
         let file = self.files.last_mut()?;

@@ -139,10 +139,11 @@ pub(super) fn position_of(message: &BorrowedMessage<'_>) -> LogPosition {
 
 /// Copies a record out of the receive buffer.
 pub(super) fn stored_record(message: &BorrowedMessage<'_>) -> StoredRecord {
+    let position = position_of(message);
     StoredRecord {
-        partition: message.partition(),
-        offset: message.offset(),
-        timestamp: message.timestamp().to_millis().map(Timestamp::from_millis),
+        partition: position.partition,
+        offset: position.offset,
+        timestamp: position.timestamp,
         key: message.key().map(Bytes::copy_from_slice),
         value: message.payload().map(Bytes::copy_from_slice),
         headers: native::headers(message),

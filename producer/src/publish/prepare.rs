@@ -269,9 +269,18 @@ pub(super) fn fit(envelope: &mut Envelope, form: EnvelopeForm) -> Result<(), Str
 
 /// Returns the record of an envelope. Its key is the feature id.
 pub fn record_of(envelope: &Envelope, form: EnvelopeForm) -> OutgoingRecord {
+    record_with_value(envelope, form, envelope.encode_as(form).into())
+}
+
+/// The same for an envelope that is already encoded in this form.
+pub(super) fn record_with_value(
+    envelope: &Envelope,
+    form: EnvelopeForm,
+    value: Bytes,
+) -> OutgoingRecord {
     OutgoingRecord {
         key: Some(Bytes::copy_from_slice(envelope.feature_id.as_bytes())),
-        value: Some(envelope.encode_as(form).into()),
+        value: Some(value),
         headers: match form {
             EnvelopeForm::Geoclaim => Vec::new(),
             EnvelopeForm::CloudEvents => {

@@ -19,7 +19,7 @@ use tracing::Span;
 use super::{
     Publisher,
     event::{Prepared, PreparedEvent, UnpublishedEvent},
-    prepare::record_of,
+    prepare::{record_of, record_with_value},
 };
 use crate::put::{PutReceipt, Putter};
 
@@ -102,11 +102,9 @@ impl Publisher {
 
         let send_span = trace::send(&event.span, self.topic.as_deref());
         let mut record = match (event.encoded, self.settings.form) {
-            (Some(value), EnvelopeForm::Geoclaim) => OutgoingRecord {
-                key: Some(event.envelope.feature_id.clone().into()),
-                value: Some(value),
-                headers: Vec::new(),
-            },
+            (Some(value), form @ EnvelopeForm::Geoclaim) => {
+                record_with_value(&event.envelope, form, value)
+            }
             (_, form) => record_of(&event.envelope, form),
         };
         // The trace headers are added only if the record stays within its limit.

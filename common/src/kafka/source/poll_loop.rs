@@ -130,11 +130,9 @@ pub(super) fn poll_until_ended(
     group.close();
     // With cooperative rebalancing, librdkafka closes a member that has no partitions without
     // leaving its group.
-    if partitions.is_empty() {
+    if partitions.is_empty() || since_finished.is_some() {
         group.leave(consumer);
-    } else if since_finished.is_some() {
-        group.leave(consumer);
-        if group.has_left(consumer, partitions) {
+        if !partitions.is_empty() && group.has_left(consumer, partitions) {
             return ClientEnd::Left;
         }
     }
