@@ -3,6 +3,7 @@
 import itertools
 import json
 import urllib.request
+from collections import Counter
 
 import pytest
 
@@ -19,14 +20,19 @@ def pull(dataset, copy, url, *options):
 @pytest.mark.parametrize("framing", ["length", "chunks", "close"])
 def test_a_pull_ends_right_through_a_proxy_that_cuts_every_third_answer_and_fails_every_fifth(dataset, file, web, framing):
     numbers, statuses = itertools.count(1), itertools.cycle([500, 502, 504, 408])
+    cuts_in_a_row = Counter()
 
-    def disturb(_, forward):
+    def disturb(request, forward):
         number = next(numbers)
         if number % 5 == 0:
             return Answer(next(statuses))
         answer = forward()
+        # An answer that only its close ends looks like a short file, and that is asked for only four times. Among
+        # concurrent requests, all four could have a third number.
+        is_cut = number % 3 == 0 and (framing != "close" or cuts_in_a_row[request.path] < 2)
+        cuts_in_a_row[request.path] = cuts_in_a_row[request.path] + 1 if is_cut else 0
         # Each server behind the proxy has its own tags.
-        return Answer(answer.status, answer.body, answer.headers | {"ETag": f'"{number}"'}, framing, is_cut=number % 3 == 0)
+        return Answer(answer.status, answer.body, answer.headers | {"ETag": f'"{number}"'}, framing, is_cut=is_cut)
 
     with Proxy(web.origin, disturb) as proxy:
         for night in range(4):

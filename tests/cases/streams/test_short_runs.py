@@ -47,9 +47,9 @@ def test_a_run_with_nothing_new_waits_for_no_fetch(world):
 
 
 def test_a_run_waits_for_no_fetch_after_its_last_record(world):
-    world.create()
+    # The client can begin to fetch one partition before the others, which then wait behind its next fetch.
+    world.create(partitions=1)
     consume(world, "copy.gpkg")
-    # Each partition gets records, so no fetch before the last one has to wait.
     world.send(*(upsert(f"well-{number}", "first", POINT) for number in range(100)))
 
     assert report_without_a_wait(world)["applied"] == 100

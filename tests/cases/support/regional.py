@@ -69,9 +69,9 @@ class RoutedTopic:
         """A producer notices added partitions only after five minutes."""
         self.producer = Producer({"bootstrap.servers": self.brokers, "partitioner": "murmur2_random"})
 
-    def create(self):
+    def create(self, partitions=PARTITIONS):
         self.store.mkdir(exist_ok=True)
-        self.publish([feature("pole", shapely.Point(0, -89))], "--create-topic", f"--partitions={PARTITIONS}")
+        self.publish([feature("pole", shapely.Point(0, -89))], "--create-topic", f"--partitions={partitions}")
         return self
 
     def admin(self):
