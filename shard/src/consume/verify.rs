@@ -294,7 +294,7 @@ async fn check_route(context: &CopyContext, state: &CurrentState) -> Result<(), 
 
 fn no_replica() -> Fault {
     Fault::configuration(
-        "cannot verify the sink: it does not keep features; hint: use gpkg:FILE or postgres://…",
+        "cannot verify the sink: it does not keep features; hint: for a service, give its table instead (geoclaim verify --rows); hint: otherwise, use gpkg:FILE or postgres://…",
     )
     .about(Setting::Sink)
 }
