@@ -35,7 +35,7 @@
 //! # }
 //! ```
 //!
-//! `docs/internals/architecture.md` in the repository describes the path of a record from the source to the
+//! `ARCHITECTURE.md` in the repository describes the path of a record from the source to the
 //! sink.
 
 // Helpers are shared by several sinks, and not every sink is compiled in.

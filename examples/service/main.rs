@@ -1,5 +1,5 @@
 //! A regional ingest service: shards on one topic, each with its own region and its own table of PostGIS.
-//! `docs/guides/sharded-service.md` is its guide.
+//! `README.md` beside this file is its guide.
 //!
 //! ```console
 //! $ eval "$(tests/services up)"

@@ -22,7 +22,8 @@ import shapely
 
 import geoclaim
 
-GUIDE = Path(os.environ.get("TEST_MANUAL", Path(__file__).parents[2])) / "docs/datasets/changes-and-clusters.md"
+MANUAL = Path(os.environ.get("TEST_MANUAL", Path(__file__).parents[2]))
+GUIDE = MANUAL / "docs/datasets/changes-and-clusters.md"
 LOOPBACK = "127.0.0.1"
 
 # A worker runs this at its start. The first one that finishes reading a partition is killed.
@@ -175,7 +176,7 @@ def test_the_job_pushes_the_difference_although_a_worker_is_killed(monkeypatch: 
     monkeypatch.setattr(distributed.Client, "gather", noting(compute))
     monkeypatch.delattr(geoclaim.Connection, "read")
     Path("work").mkdir()
-    [code] = blocks("python")
+    code = (MANUAL / "examples/compare.py").read_text()
     job: dict[str, Any] = {"__name__": "__main__"}
     with cluster() as (scheduler, workers):
         monkeypatch.setattr(sys, "argv", ["compare.py", scheduler, address, "road_id", "third", "work"])

@@ -89,7 +89,7 @@
 // Each job needs a connection, and so a place for topics.
 #![cfg(any(feature = "kafka", feature = "gpkg"))]
 
-// `docs/internals/architecture.md` describes the layers of these modules.
+// `ARCHITECTURE.md` describes the layers of these modules.
 mod base;
 mod connection;
 mod datasets;

@@ -25,6 +25,7 @@ STANDALONE = [
     *(f"docs/concepts/{name}.md" for name in ["patches", "selection", "state", "streams"]),
     *(f"docs/datasets/{name}.md" for name in ["architecture", "changes", "damage", "databases", "geometries"]),
     *(f"docs/datasets/{name}.md" for name in ["history", "own-values", "push-and-pull", "web-pages", "withholding"]),
+    "docs/datasets/table-to-offices.md",
     "docs/guides/first-stream.md",
     "docs/guides/install.md",
 ]
@@ -40,7 +41,6 @@ WITH_SETUP = {
     "docs/datasets/monthly-geoparquet.md": ["docs::test_guides::test_a_month_changes"],
     "docs/datasets/qgis.md": ["docs::test_guides::test_a_district_gets"],
     "docs/datasets/schedule.md": ["docs::test_guides::test_each_scheduler"],
-    "docs/datasets/table-to-offices.md": ["docs::test_guides::test_offices_get"],
     "docs/datasets/web-service.md": ["docs::test_guides::test_each_week", "docs::test_guides::test_an_archive"],
     "docs/guides/follow-a-table.md": ["streams::test_followed_tables::test_the_guide_goes"],
     "docs/guides/http-producer.md": ["docs::test_http_producer::test_the_commands_of_the_guide"],
@@ -58,6 +58,9 @@ WITH_SETUP = {
     "examples/http/FeatureTable.java": ["docs::test_http_service::test_the_table_equals"],
     "examples/http/producer.mjs": ["docs::test_http_producer::"],
 }
+
+# Today's places of the release's pages that have moved.
+MOVED = {"docs/guides/sharded-service.md": "examples/service/README.md"}
 
 # These pages have commands that name the reader's own servers and files. The program only parses them.
 ILLUSTRATIONS = [
@@ -86,7 +89,7 @@ def released(name: str) -> str:
 
 
 def current(name: str) -> str:
-    path = ROOT / name
+    path = ROOT / MOVED.get(name, name)
     return path.read_text("utf-8") if path.exists() else ""
 
 
@@ -95,8 +98,8 @@ def blocks(text: str, language: str) -> list[str]:
 
 
 def changed_blocks(name: str, language: str) -> list[str]:
-    """Returns the blocks of the release that today's page lacks, so that no other test runs them."""
-    today = blocks(current(name), language)
+    """Returns the blocks of the release that today's page and scripts lack, so that no other test runs them."""
+    today = blocks(current(name), language) + [script.read_text("utf-8") for script in ROOT.glob("examples/*.py")]
     return [block for block in blocks(released(name), language) if block not in today]
 
 
@@ -125,8 +128,9 @@ def write_manual(folder: Path) -> list[str]:
     filters = set()
     for name, tests in WITH_SETUP.items():
         text = with_released_blocks(name) if name.endswith(".md") else released(name)
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text, "utf-8")
+        path = folder / MOVED.get(name, name)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text, "utf-8")
         if text != current(name):
             filters.update(tests)
     return sorted(filters)

@@ -73,7 +73,7 @@ fn the_paths_on_the_pages_for_contributors_exist() {
     for (name, fewest) in [
         ("CONTRIBUTING.md", 80),
         ("datasets/README.md", 30),
-        ("docs/internals/architecture.md", 15),
+        ("ARCHITECTURE.md", 15),
     ] {
         let text = page(name);
         let prose = String::from_iter(text.split("```").step_by(2));

@@ -2,7 +2,7 @@
 //!
 //! The state is the last *snapshot* in the store, plus the *tail*: the records after it. A snapshot
 //! has a [manifest](crate::parts::manifest) and two kinds of Parquet [parts](crate::parts::part): the envelopes in spatial order, and an
-//! index in the order of the ids. `docs/internals/snapshot-format.md` describes the files.
+//! index in the order of the ids. `format.md` beside this file describes the files.
 //!
 //! - [`Snapshots`](crate::parts::Snapshots) lists, reads and deletes the files of a topic.
 //! - [`CurrentState`] relates the last snapshot to the log: is it complete, is a new one due?

@@ -30,20 +30,16 @@ def follow(program, page, address, replacement):
 
 
 @pytest.mark.nginx
-def test_offices_get_their_names_back_after_a_bad_night(program):
+def test_offices_get_a_new_name_over_https(program):
     [locations] = blocks("datasets/table-to-offices.md", "nginx")
     program.env["SSL_CERT_FILE"] = str(program.folder / "nginx/authority.pem")
     with nginx(program.folder / "nginx", locations.replace("/srv", str(program.folder))) as url:
-        printed = follow(program, "datasets/table-to-offices.md", "https://maps.example.org/data", url)
+        follow(program, "datasets/table-to-offices.md", "https://maps.example.org/data", url)
         tls = ssl.create_default_context(cafile=program.env["SSL_CERT_FILE"])
         client = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
         with client.open(f"{url}/releases/countries/latest.json", timeout=PATIENCE) as pointer:
             assert pointer.headers["Cache-Control"] == "no-cache"
 
-    [diff] = blocks("datasets/table-to-offices.md", "text")
-    assert diff.removesuffix("…\n") in printed
-    assert "refused with status 1" in printed
-    assert printed.count("compared with release 4") == 2, printed
     for file, name in [("vaduz.gpkg", "Fürstentum Liechtenstein"), ("iceland.gpkg", "Iceland")]:
         assert list(GeoPackage(file).read("countries").by("name")) == [name]
 
@@ -228,4 +224,4 @@ def test_the_readme_and_two_other_pages_work_one_after_another_in_one_shell(prog
     printed = shell(program, commands.replace("https://maps.example.org/data", "store"))
 
     assert printed.count("downloaded 1 body (342.2 kB)") == 4, printed
-    assert printed.count("compared with release 4") == 2, printed
+    assert list(GeoPackage("vaduz.gpkg").read("countries").by("name")) == ["Fürstentum Liechtenstein"]

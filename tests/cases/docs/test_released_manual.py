@@ -38,6 +38,7 @@ def test_each_file_with_commands_has_its_way_to_run():
 @pytest.mark.parametrize("page", manual.STANDALONE)
 def test_the_commands_of_a_page_succeed(program, page):
     commands = commands_of(page).replace("8085", str(free_port())).replace("--duration 30s", "--duration 1s")
+    commands = commands.replace("https://maps.example.org/data", "store")
 
     assert shell(program, f"trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{commands}")
 

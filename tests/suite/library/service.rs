@@ -297,7 +297,7 @@ fn the_commands_of_the_guide_to_a_service_work() {
     let Some(site) = Deployment::new("service-guide") else {
         return;
     };
-    let page = manual_page("docs/guides/sharded-service.md");
+    let page = manual_page("examples/service/README.md");
     let blocks = page.split("```sh\n").skip(1);
     let mut blocks = Vec::from_iter(blocks.filter_map(|it| it.split("```").next()));
     let stop = blocks.pop().unwrap();
