@@ -5,7 +5,7 @@
 //! a decimal one, and anything else becomes text. A property that has only been null gets a column of
 //! text, which its first value gives its type.
 //!
-//! If the source is a database, its columns have their [own types](source_types) instead of guessed ones.
+//! If the source is a database, its columns have their own types instead of guessed ones.
 //!
 //! A database can refuse such a change, for example because a view needs the old type. Values without
 //! a column that fits are only in the JSON until the change succeeds.
