@@ -53,11 +53,12 @@ impl OwnRecords {
         let Some(kept) = topics.get_mut(topic) else {
             return;
         };
-        let (files_before, max_files) = (kept.files.len(), kept.spool.max_bytes / FILE_BYTES);
+        let files_before = kept.files.len();
+        let max_files = kept.spool.max_bytes / FILE_BYTES;
         let is_added = kept.add(topic_id, position, record).is_some();
         // The limit is for the files of all topics together.
         let is_over_limit = kept.files.len() > files_before
-            && topics.values().map(|it| it.files.len() as u64).sum::<u64>() > max_files;
+            && topics.values().flat_map(|kept| &kept.files).count() as u64 > max_files;
         if !is_added || is_over_limit {
             topics.remove(topic);
         }
