@@ -162,8 +162,8 @@ def test_a_consumer_waits_for_its_first_table_and_moves_the_border_of_all(progra
 @pytest.mark.parametrize(
     ("options", "words"),
     [
-        (["--sink=kafka:region.{area}"], "run a job for each table"),
-        (["--sink=kafka:west"], "run a job for each table"),
+        pytest.param(["--sink=kafka:region.{area}"], "run a job for each table", marks=pytest.mark.kafka),
+        pytest.param(["--sink=kafka:west"], "run a job for each table", marks=pytest.mark.kafka),
         (["--sink=file:///west"], "run a job for each table"),
         (["--sink={table}.gpkg"], "each table gets a layer"),
         (["--layer=all"], "put {table} into its name"),
