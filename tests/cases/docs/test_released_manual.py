@@ -10,6 +10,7 @@ import shlex
 import pytest
 from compatibility import released_manual as manual
 
+from copies import GeoPackage
 from guides import shell
 from nginx import free_port
 from places import Bucket
@@ -41,6 +42,18 @@ def test_the_commands_of_a_page_succeed(program, page):
     commands = commands.replace("https://maps.example.org/data", "store")
 
     assert shell(program, f"trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{commands}")
+
+
+def test_offices_get_their_names_back_after_a_bad_night(program):
+    page = "docs/datasets/table-to-offices.md"
+
+    printed = shell(program, commands_of(page).replace("https://maps.example.org/data", "store"))
+
+    assert "release 2 to release 3: 0 added, 74 changed, 0 deleted\n  74 name\n" in printed
+    assert "refused with status 1" in printed
+    assert printed.count("compared with release 4") == 2, printed
+    for file, name in [("vaduz.gpkg", "Fürstentum Liechtenstein"), ("iceland.gpkg", "Iceland")]:
+        assert list(GeoPackage(file).read("countries").by("name")) == [name]
 
 
 @pytest.mark.kafka

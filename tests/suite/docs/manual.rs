@@ -92,7 +92,11 @@ fn the_commands_of_the_guide_work() {
         text.contains("0 added, 1 changed, 72 unchanged, 1 deleted"),
         "{text}"
     );
-    assert!(text.contains("the copy is equal: 1 feature"), "{text}");
+    assert_eq!(
+        text.matches("the copy is equal: 1 feature").count(),
+        1,
+        "{text}"
+    );
 }
 
 #[test]
