@@ -124,23 +124,27 @@ class Region(RoutedTopic):
         found = self.prometheus.history(f'ALERTS{{alertstate="firing",{self.selector}}}', start)
         return {series["metric"]["alertname"] for series in found}
 
-    def wait_for_alerts(self, names, repeat=lambda: None):
-        """Waits until the alerts fire, and checks that they keep firing. `repeat` is called in the meantime."""
+    def wait_for_alerts(self, names, repeat=lambda: None, pause=REPEATS, lapse=None):
+        """Waits until the alerts fire, and checks that they keep firing.
+
+        `repeat` is called in the meantime. `lapse` is a query for the times at which that was too slow to be their cause.
+        """
         since = {}
+        # On a busy machine, a scrape can fail. That ends each alert about a gauge.
+        reasons = f"up{{{self.selector}}} == 0" + (f" or {lapse}" if lapse else "")
 
         def have_lasted():
             repeat()
             now, firing = time.time(), self.firing()
             if ended := since.keys() - firing:
-                # On a busy machine, a scrape can fail. That ends each alert about a gauge.
-                assert self.prometheus.history(f"up{{{self.selector}}} == 0", min(since.values())), f"{ended} has ended"
+                assert self.prometheus.history(reasons, min(since.values())), f"{ended} has ended"
                 since.clear()
             for name in names & firing:
                 since.setdefault(name, now)
             return since.keys() == names and now - max(since.values()) >= LASTS
 
         with self.explained():
-            wait_until(have_lasted, REPEATS)
+            wait_until(have_lasted, pause)
 
     def wait_for_silence(self):
         """Waits until no alert fires or is about to, although Prometheus has the metrics."""
@@ -314,7 +318,9 @@ def a_member_that_keeps_restarting(region):
             run.process.terminate()
             run.end()
 
-    region.wait_for_alerts(alerts, come_and_go)
+    # On a busy machine, a restart can take so long that the group no longer rebalances too often.
+    assigned = f'geoclaim_consumer_rebalances_total{{change="assigned",{region.selector}}}'
+    region.wait_for_alerts(alerts, come_and_go, pause=1, lapse=f"increase({assigned}[{shortened(900)}s]) <= 7")
     region.wait_for_silence()
     return alerts
 
