@@ -20,6 +20,9 @@ pub const KEY: &str =
 
 const VERSION: &str = "2021-12-02";
 
+/// Maximum wait for an answer. Long, because Node loads code at a first request, also on two busy cores.
+const ANSWER_DEADLINE: Duration = Duration::from_secs(120);
+
 /// A running emulator. It is killed when this value is dropped or the process ends.
 #[derive(Debug)]
 pub struct Azurite(Emulator);
@@ -68,14 +71,7 @@ impl Azurite {
     /// # Errors
     /// If the emulator does not respond.
     pub fn get(&self, path: &str) -> io::Result<(u16, String)> {
-        http::exchange(
-            "GET",
-            &self.0.address,
-            path,
-            &[],
-            b"",
-            Duration::from_secs(10),
-        )
+        http::exchange("GET", &self.0.address, path, &[], b"", ANSWER_DEADLINE)
     }
 
     /// Creates a container.
@@ -104,13 +100,7 @@ impl Azurite {
             ("Authorization", &authorization),
         ];
         let path = format!("/{ACCOUNT}/{name}?restype=container");
-        let status = http::put(
-            &self.0.address,
-            &path,
-            &headers,
-            b"",
-            Duration::from_secs(10),
-        )?;
+        let status = http::put(&self.0.address, &path, &headers, b"", ANSWER_DEADLINE)?;
         if status == 201 {
             Ok(())
         } else {
