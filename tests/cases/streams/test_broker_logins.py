@@ -100,8 +100,14 @@ def test_refused_logins_cost_few_connections_and_lines_and_lose_nothing(world, c
             for gate in gates[job]:
                 gate.cut()
         world.publish([point("during")])
-        while time.monotonic() - started < REFUSAL_SECONDS:
+
+        def has_lasted():
+            """The listener learns the cause from a trial login, which can time out on a busy machine."""
             assert pipeline.listener.put(point("repeated"), {"ce-id": "repeated"}).status == 503
+            is_explained = all("invalid credentials" in pipeline.runs[job].output(1) for job in JOBS)
+            return is_explained and time.monotonic() - started >= REFUSAL_SECONDS
+
+        wait_until(has_lasted)
         connections, lines = counts()
         seconds = time.monotonic() - started
 
@@ -112,7 +118,6 @@ def test_refused_logins_cost_few_connections_and_lines_and_lose_nothing(world, c
             print(f"{job}: {opened} connections and {logged} lines in {seconds:.0f} s")
             assert 0 < max(opened) <= 10 * seconds, job
             assert logged <= seconds, pipeline.runs[job].output(1)
-            assert "invalid credentials" in pipeline.runs[job].output(1), job
         pipeline.pass_on("repeated")
         pipeline.wait_for("during")
 
