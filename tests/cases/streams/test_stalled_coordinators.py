@@ -30,6 +30,7 @@ class StallingProxy(CountingProxy):
         super().__init__(world.brokers)
         self.group = world.group.encode()
         self.has_fenced = False
+        self.stalled_connections = set()
         self.hold(*held)
 
     def passed(self, frame, is_request):
@@ -38,6 +39,13 @@ class StallingProxy(CountingProxy):
         if not is_request or self.group not in frame:
             return frame
         key = int.from_bytes(frame[4:6])
+        connection = threading.current_thread()
+        # A client gives up a stalled connection, and joins on a new one. If its first request to join arrives after that,
+        # it is fenced as by another process, which docs/internals/corner-cases.md names as a limit.
+        if key == JOIN_GROUP and connection in self.stalled_connections:
+            raise ConnectionResetError
+        if key in self.held & {OFFSET_COMMIT, HEARTBEAT}:
+            self.stalled_connections.add(connection)
         self.seen.append(key)
         wait_until(lambda: key not in self.held)
         if key == JOIN_GROUP:
