@@ -107,7 +107,7 @@ def test_refused_logins_cost_few_connections_and_lines_and_lose_nothing(world, c
             is_explained = all("invalid credentials" in pipeline.runs[job].output(1) for job in JOBS)
             return is_explained and time.monotonic() - started >= REFUSAL_SECONDS
 
-        wait_until(has_lasted)
+        wait_until(has_lasted, pause=0)
         connections, lines = counts()
         seconds = time.monotonic() - started
 
