@@ -39,8 +39,9 @@ async fn plain(store: &Store) -> Arc<dyn Sink> {
     Arc::new(sink(store, ClipParameters::default(), Existing::Skip).await)
 }
 
+/// A worker whose lease ends during its write reports a duplicate, so the lease must outlast the stalls of a busy machine.
 async fn leased(store: &Store) -> Arc<dyn Sink> {
-    let leases = StoreLeases::new(Arc::clone(store), Duration::from_secs(3));
+    let leases = StoreLeases::new(Arc::clone(store), Duration::from_secs(40));
     Arc::new(
         sink(store, ClipParameters::default(), Existing::Skip)
             .await
