@@ -415,11 +415,15 @@ def test_a_router_whose_snapshot_is_erased_during_its_start_begins_again(program
 @kafka
 @pytest.mark.s3
 def test_a_snapshot_that_is_written_throughout_an_erase_leaves_no_part(program):
-    world = Stream(program, has_bucket=True)
-    world.send(upsert("station", "1", shapely.Point(1, 1)))
+    # The writer gives its request up after 30 seconds. If a busy machine erases more slowly, the case begins again.
+    for _ in range(3):
+        world = Stream(program, has_bucket=True)
+        world.send(upsert("station", "1", shapely.Point(1, 1)))
+        with losing_its_snapshot(program, ["snapshot"], "PUT", ["publish", "--delete=station"]) as writer:
+            writer.end((0, 1))
+        if "the transfer makes no progress" not in writer.said:
+            break
 
-    with losing_its_snapshot(program, ["snapshot"], "PUT", ["publish", "--delete=station"]) as writer:
-        writer.end()
-
+    assert writer.code == 0, writer.said
     [part] = writer.index_parts
     assert fetch(f"{os.environ['AWS_ENDPOINT']}{part}") is None
