@@ -19,7 +19,7 @@ SERVERS = "postgis or s3 or kafka or nginx"
 
 # Subjects with the same fixtures can share a process. The numbers are the processes for the cases without servers, and for
 # those with servers, which mostly wait.
-GROUPS = [(["datasets", "docs", "streams"], 2, 6), (["input"], 1, 1)]
+GROUPS = [(["datasets", "docs", "streams"], 2, 5), (["input"], 1, 1)]
 
 
 def run(command: list[str | Path], variables: dict[str, str], folder: Path) -> subprocess.CompletedProcess[str]:
