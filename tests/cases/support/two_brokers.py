@@ -24,6 +24,11 @@ class TwoBrokers(BrokerCluster):
             return partitions and all((partition.leader, partition.replicas) == (broker, [broker]) for partition in partitions)
 
         wait_until(has_leader)
+        # Until it has removed its partitions, the other broker can name itself as the leader. A new client would keep to that.
+        wait_until(lambda: all(it.parent.parent.name == str(broker) for it in self.partition_folders(topic)))
+
+    def partition_folders(self, topic):
+        return list(self.folder.glob(f"*/data/{topic}-[0-9]"))
 
     def create(self, topic, broker=1):
         """A running router can be quicker."""
@@ -54,7 +59,7 @@ class TwoBrokers(BrokerCluster):
 
     def wait_until_gone(self, topic):
         """The leader of a deleted topic takes records until it has removed its partitions, which can be later."""
-        wait_until(lambda: not list(self.folder.glob(f"*/data/{topic}-[0-9]")))
+        wait_until(lambda: not self.partition_folders(topic))
 
     def recreate(self, topic):
         """Replaces an old topic by one at the other broker, whose leader epochs are 0."""
