@@ -99,7 +99,8 @@ def content(database, name="features"):
 
 
 def writer_file(program):
-    [path] = program.folder.glob("**/topics/state/writers/*")
+    # A file with "#" is an upload that is not complete yet.
+    [path] = [it for it in program.folder.glob("**/topics/state/writers/*") if "#" not in it.name]
     return path
 
 
