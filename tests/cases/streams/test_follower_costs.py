@@ -77,13 +77,21 @@ def test_an_idle_follower_and_an_edit_take_few_bytes(program, rows):
         zones.execute(points)
         with following(program, database.url, broker.option) as follower:
 
-            def bytes_for(statement, events):
-                """Returns the bytes from the database and from the broker, until the topic has the events."""
-                sent = lambda: sum(map(int, re.findall(r"changed rows .*events=(\d+)", follower.log)))  # noqa: E731
+            def bytes_for(edit):
+                """Returns the bytes from the database and from the broker, until the topic has the event."""
+                sent = lambda: len(re.findall(r"changed rows .*events=1\b", follower.log))  # noqa: E731
                 sent_before, before = sent(), (database.bytes_out, broker.bytes_out)
-                zones.execute(statement)
-                wait_until(lambda: sent() == sent_before + events)
+                zones.execute(edit)
+                wait_until(lambda: sent() == sent_before + 1)
                 return database.bytes_out - before[0], broker.bytes_out - before[1]
+
+            def update_a_fifth():
+                """Asks the topic, because the log does not count a batch that the loss of the lease has interrupted."""
+                records = lambda: sum(end for _, _, end in topic.positions())  # noqa: E731
+                before = records()
+                zones.execute(f"UPDATE zones SET name = 'bulk' WHERE id <= {rows // 5}")
+                wait_until(lambda: records() >= before + rows // 5, 1)
+                assert records() == before + rows // 5
 
             def idle_bytes_a_second():
                 start, before = time.monotonic(), database.bytes_out
@@ -91,10 +99,10 @@ def test_an_idle_follower_and_an_edit_take_few_bytes(program, rows):
                 return (database.bytes_out - before) / (time.monotonic() - start)
 
             follower.wait_for_log(WHOLE_ROUND)
-            figures = [idle_bytes_a_second(), bytes_for("UPDATE zones SET name = 'second' WHERE id = 7", 1)]
-            bytes_for(f"UPDATE zones SET name = 'bulk' WHERE id <= {rows // 5}", rows // 5)
+            figures = [idle_bytes_a_second(), bytes_for("UPDATE zones SET name = 'second' WHERE id = 7")]
+            update_a_fifth()
             # Once, after 30 s, the follower checks its snapshot against the topic. That can fall into an edit.
-            edits = [bytes_for(f"UPDATE zones SET name = 'edit {number}' WHERE id = {rows // 2}", 1) for number in range(9)]
+            edits = [bytes_for(f"UPDATE zones SET name = 'edit {number}' WHERE id = {rows // 2}") for number in range(9)]
             figures.append(min(edits, key=lambda edit: edit[1]))
             with repeating(lambda: zones.execute("SELECT txid_current()"), 0.25):
                 beside_other_commits = idle_bytes_a_second()
