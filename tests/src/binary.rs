@@ -18,12 +18,6 @@ use crate::components::{self, process::is_release};
 /// Maximum duration of one run.
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Options of Cargo that select the packages and features with which `tests/run` has built these tests.
-const PACKAGES: &str = match cfg!(feature = "servers") {
-    true => "--workspace",
-    false => include_str!("../runner/quick-options"),
-};
-
 /// Returns the path of the program `geoclaim`.
 ///
 /// # Panics
@@ -36,7 +30,6 @@ pub fn path() -> &'static Path {
 ///
 /// # Panics
 /// If the build fails.
-#[cfg(feature = "servers")]
 pub fn dies_at() -> &'static Path {
     example("dies-at")
 }
@@ -66,7 +59,7 @@ fn build(name: &str) -> PathBuf {
     // With the same packages, the dependencies have the same features, so nothing is built twice.
     cargo
         .args(["build", "--message-format=json-render-diagnostics"])
-        .args(PACKAGES.split_whitespace())
+        .arg("--workspace")
         .args([kind, name])
         .current_dir(components::workspace());
     if is_release() {

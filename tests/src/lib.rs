@@ -9,9 +9,6 @@
 //! assert!(sample::squares(120).len() > 262_144);
 //! ```
 
-// Helpers and imports that only tests with servers use are not marked.
-#![cfg_attr(not(feature = "servers"), allow(dead_code, unused_imports))]
-
 pub mod binary;
 pub mod certificates;
 pub mod components;

@@ -309,7 +309,6 @@ fn the_filter_never_says_no_where_brute_force_says_yes() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn python_reads_the_cells_as_rust_does() {
     let mut random = Random::new(7);

@@ -25,7 +25,6 @@ const JVM: [&str; 6] = [
 pub(super) const QUICK_RETURN: (&str, &str) = ("broker.session.timeout.ms", "2000");
 
 /// Setting for a broker that runs as long as the tests: Kafka's default, which costs less when idle.
-#[cfg(feature = "servers")]
 pub(super) const RARE_HEARTBEATS: (&str, &str) = ("broker.heartbeat.interval.ms", "2000");
 
 /// Broker settings for tests: small internal topics and short timeouts.

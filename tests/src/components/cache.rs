@@ -184,7 +184,6 @@ pub fn axe() -> Result<PathBuf, Unavailable> {
 /// If `tests/setup` has not installed it.
 pub fn python() -> Result<PathBuf, Unavailable> {
     installed(dir().join("venv/.tables"), "the Python environment")?;
-    #[cfg(feature = "servers")]
     installed(dir().join("venv/.peers"), "the Python environment")?;
     Ok(dir().join("venv/bin/python"))
 }

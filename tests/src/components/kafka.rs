@@ -55,7 +55,6 @@ impl Kafka {
     ///
     /// If Java or the jars are missing, or if the broker does not start. Later calls return the
     /// same result and do not try again.
-    #[cfg(feature = "servers")]
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<Kafka, Unavailable>> = OnceLock::new();
         SHARED
@@ -67,7 +66,6 @@ impl Kafka {
             .map_err(Clone::clone)
     }
 
-    #[cfg(feature = "servers")]
     pub(super) fn start_shared() -> Result<Self, Unavailable> {
         match std::env::var(BROKERS_VARIABLE) {
             Ok(bootstrap) => Self::running_at(bootstrap),
@@ -90,7 +88,6 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
-    #[cfg(feature = "servers")]
     pub fn start() -> Result<Self, Unavailable> {
         Self::start_with(&[QUICK_RETURN])
     }
@@ -100,7 +97,6 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_with(settings: &[(&str, &str)]) -> Result<Self, Unavailable> {
         Self::start_with_listeners(&[], settings)
     }
@@ -110,7 +106,6 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_with_listeners(
         listeners: &[Listener],
         settings: &[(&str, &str)],
@@ -175,7 +170,6 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_cluster() -> Result<Vec<Self>, Unavailable> {
         Self::start_cluster_with(&[&REPLICATED[..]; 3])
     }
@@ -185,7 +179,6 @@ impl Kafka {
     /// # Errors
     ///
     /// As [`Kafka::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_cluster_with(settings: &[&[(&str, &str)]]) -> Result<Vec<Self>, Unavailable> {
         let places = BrokerPlace::for_cluster(settings.len());
         let places = places.map_err(|error| Unavailable::because("kafka", &error))?;

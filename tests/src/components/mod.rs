@@ -5,31 +5,23 @@
 //! tests:
 //!
 //! ```no_run
-//! # #[cfg(feature = "servers")] {
 //! use geoclaim_tests::components::{Kafka, require};
 //!
 //! let Some(kafka) = require("kafka", Kafka::shared()) else { return };
 //! kafka.create_topic("places", 4, &[("retention.ms", "60000")]).expect("a topic");
-//! # }
 //! ```
 //!
 //! Every component listens on loopback and keeps its files in its own folder. It ends with the process
 //! that started it, even if that is killed: see [`process`].
 //!
-//! Without the feature `servers`, no server can be started. The compiler therefore finds each test
-//! that needs one and lacks `#[cfg(feature = "servers")]`.
-//!
 //! The files that `tests/examples/services` includes use only the standard library.
 
-#[cfg(feature = "servers")]
 pub mod azurite;
 mod broker;
 pub mod cache;
 mod certificate_files;
 pub mod datasets;
-#[cfg(feature = "servers")]
 mod embedded_broker;
-#[cfg(feature = "servers")]
 pub mod fake_gcs;
 mod folder;
 mod http;
@@ -38,13 +30,10 @@ mod minio;
 pub mod ports;
 pub mod postgres;
 pub mod process;
-#[cfg(feature = "servers")]
 pub mod prometheus;
 mod psql;
-#[cfg(feature = "servers")]
 mod s3_client;
 pub mod seaweedfs;
-#[cfg(feature = "servers")]
 pub mod secure_kafka;
 mod service;
 mod shared;
@@ -57,22 +46,16 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-#[cfg(feature = "servers")]
 pub use azurite::Azurite;
 pub use broker::Listener;
-#[cfg(feature = "servers")]
 pub use cache::{axe, playwright};
 pub use certificate_files::CertificateFiles;
-#[cfg(feature = "servers")]
 pub use embedded_broker::EmbeddedBroker;
-#[cfg(feature = "servers")]
 pub use fake_gcs::FakeGcs;
 pub use kafka::Kafka;
 pub use postgres::Postgres;
-#[cfg(feature = "servers")]
 pub use prometheus::Prometheus;
 pub use seaweedfs::SeaweedFs;
-#[cfg(feature = "servers")]
 pub use secure_kafka::SecureKafka;
 pub use unavailable::Unavailable;
 pub use while_used::WhileUsed;

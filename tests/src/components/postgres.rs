@@ -46,7 +46,6 @@ log_min_messages = warning
 ///
 /// Autovacuum would keep visiting the databases of finished tests. Most connections make one short
 /// query, which takes less time than loading PostGIS or LLVM.
-#[cfg(feature = "servers")]
 const SHARED_SETTINGS: &str = "
 max_connections = 300
 fsync = off
@@ -88,7 +87,6 @@ impl Postgres {
     /// # Errors
     /// If PostgreSQL or PostGIS is missing, or does not start. Later calls return the same result
     /// and do not try again.
-    #[cfg(feature = "servers")]
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<Postgres, Unavailable>> = OnceLock::new();
         SHARED
@@ -107,7 +105,6 @@ impl Postgres {
             .map_err(Clone::clone)
     }
 
-    #[cfg(feature = "servers")]
     pub(super) fn start_shared() -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(&[], SHARED_SETTINGS))
     }
@@ -116,7 +113,6 @@ impl Postgres {
     ///
     /// # Errors
     /// As [`Postgres::shared`].
-    #[cfg(feature = "servers")]
     pub fn start() -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(&[], ""))
     }
@@ -126,7 +122,6 @@ impl Postgres {
     ///
     /// # Errors
     /// As [`Postgres::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_with_tls(root: &Path, server: &CertificateFiles) -> Result<Self, Unavailable> {
         let files = [
             ("root.crt", root),
@@ -140,7 +135,6 @@ impl Postgres {
     ///
     /// # Errors
     /// As [`Postgres::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_with_logical_log() -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(&[], "wal_level = logical\n"))
     }

@@ -81,7 +81,6 @@ impl SeaweedFs {
     ///
     /// If the program is missing or does not start. Later calls return the same result and do not
     /// try again.
-    #[cfg(feature = "servers")]
     pub fn shared() -> Result<&'static Self, Unavailable> {
         static SHARED: OnceLock<Result<SeaweedFs, Unavailable>> = OnceLock::new();
         SHARED
@@ -90,7 +89,6 @@ impl SeaweedFs {
             .map_err(Clone::clone)
     }
 
-    #[cfg(feature = "servers")]
     fn find_or_start() -> Result<Self, Unavailable> {
         // Only the process that has started MinIO has the settings of its client.
         if std::env::var_os(STORE_VARIABLE).is_some() {
@@ -113,7 +111,6 @@ impl SeaweedFs {
     /// # Errors
     ///
     /// As [`SeaweedFs::shared`].
-    #[cfg(feature = "servers")]
     pub fn start() -> Result<Self, Unavailable> {
         match std::env::var(STORE_VARIABLE).as_deref() {
             Ok("minio") => Self::start_with_accounts(true, &[]),
@@ -126,7 +123,6 @@ impl SeaweedFs {
     /// # Errors
     ///
     /// As [`SeaweedFs::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_with_accounts(
         is_minio: bool,
         accounts: &[(&str, String)],
@@ -179,7 +175,6 @@ impl SeaweedFs {
     /// # Errors
     ///
     /// As [`SeaweedFs::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_with_identities(identities: &str) -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(Some([identities, ""]), None))
     }
@@ -189,7 +184,6 @@ impl SeaweedFs {
     /// # Errors
     ///
     /// As [`SeaweedFs::shared`].
-    #[cfg(feature = "servers")]
     pub fn start_with_tls(server: &CertificateFiles) -> Result<Self, Unavailable> {
         start_on_free_ports(|| Self::try_start(None, Some(server)))
     }

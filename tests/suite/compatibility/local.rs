@@ -38,7 +38,6 @@ fn a_consumer_keeps_its_default_group_and_name_and_continues_where_it_stopped() 
     assert_eq!((groups(&folder), consumers(&folder)), before);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_consumer_with_postgis_keeps_its_default_group_and_name() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {

@@ -3,7 +3,6 @@
 
 mod changes;
 mod fixture;
-#[cfg(feature = "servers")]
 mod kafka;
 mod lines;
 mod local;

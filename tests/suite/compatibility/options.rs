@@ -38,7 +38,6 @@ fn every_variable_still_sets_an_option() {
     assert_none_lost(&lines.filter(is_lost).collect::<Vec<_>>());
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_variables_without_an_option_are_read() {
     let mut folder = Folder::new();

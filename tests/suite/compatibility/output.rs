@@ -77,13 +77,11 @@ fn check_reports(folder: &Folder, place: &str, topic: &str) {
     assert_none_lost(&lost);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn reports_without_kafka_have_all_members() {
     check_reports(&Folder::new(), "local ", "");
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn reports_with_kafka_have_all_members() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -110,7 +108,6 @@ fn a_new_geopackage_has_all_columns() {
     assert_none_lost(&lost("columns.txt", "gpkg ", &found));
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn new_postgis_tables_have_all_columns() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {
@@ -196,7 +193,6 @@ fn without_values(line: &str) -> String {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_consumer_serves_all_metrics() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

@@ -1,8 +1,6 @@
 //! Tests that continue the records and the store of a release.
 
-#[cfg(feature = "servers")]
 use geoclaim::kafka::KafkaSettings;
-#[cfg(feature = "servers")]
 use geoclaim_common::kafka::KafkaTopic;
 use geoclaim_tests::components::{Kafka, require};
 
@@ -10,7 +8,6 @@ use super::{
     fixture::{EARLIER_RELEASE, Folder, PLAIN_RELEASE},
     rows,
 };
-#[cfg(feature = "servers")]
 use crate::support::writer_of;
 
 #[tokio::test]
@@ -42,7 +39,6 @@ fn with_topic(kafka: &Kafka, topic: &str) -> Folder {
     Folder::of(PLAIN_RELEASE).with_kafka(kafka, topic)
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn a_named_run_continues_its_history() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -63,7 +59,6 @@ async fn a_named_run_continues_its_history() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_missing_feature_is_deleted_after_its_records_have_expired() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -76,7 +71,6 @@ fn a_missing_feature_is_deleted_after_its_records_have_expired() {
     assert_eq!(folder.report("inspect --feature road")["deleted"], 1);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn a_first_push_continues_a_plain_topic_and_its_copy() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

@@ -116,7 +116,6 @@ fn the_layers_of_a_geopackage_continue() {
     layers_continue(&folder, "gpkg:/proc/self/cwd/local.gpkg", read);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_layers_of_postgis_continue() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {

@@ -44,7 +44,6 @@ async fn a_geopackage_is_verified_with_the_records_of_the_release() {
     is_verified_and_continued(&folder, "data/features.topic", copy, read);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn postgis_tables_are_verified_with_the_records_of_the_release() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {

@@ -61,7 +61,6 @@ async fn geopackage_continues(release: &str) {
     continues(release, folder, "gpkg:features.gpkg", read, query).await;
 }
 
-#[cfg(feature = "servers")]
 async fn postgis_continues(release: &str) {
     let Some(postgres) = require("postgres", Postgres::shared()) else {
         return;
@@ -84,13 +83,11 @@ async fn a_geopackage_of_the_earlier_release_continues() {
     geopackage_continues(EARLIER_RELEASE).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn postgis_tables_of_the_release_continue() {
     postgis_continues(PLAIN_RELEASE).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn postgis_tables_of_the_earlier_release_continue() {
     postgis_continues(EARLIER_RELEASE).await;

@@ -4,7 +4,6 @@
 use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
 use futures_util::TryStreamExt as _;
-#[cfg(feature = "servers")]
 use geoclaim_common::kafka::{KafkaSettings, KafkaWriter};
 use geoclaim_common::{
     Body, Envelope, Spool,
@@ -32,7 +31,6 @@ use geoclaim_tests::{
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
-#[cfg(feature = "servers")]
 use crate::support::bodies_in;
 use crate::support::{Components, ConsumerFixture, THEN, files_below, memory, run_named};
 
@@ -241,7 +239,6 @@ fn a_feature_whose_part_cannot_be_clipped_is_stored_whole() {
 
 /// Publishes an envelope whose chunk table has the right digest, but boxes that are far from the
 /// body.
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_audit_finds_a_chunk_table_that_does_not_describe_the_body() {
     let Some(real) = Components::get() else {
@@ -291,7 +288,6 @@ async fn an_audit_finds_a_chunk_table_that_does_not_describe_the_body() {
 }
 
 /// A reader in Python, which uses only the format, gets the same text as the consumer.
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_in_python_gets_the_same_part() {
     let text = circle();
@@ -447,7 +443,6 @@ fn consume(
     (fetched, copies.collect())
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn eleven_regions_fetch_little_of_250_countries() {
     let Some(real) = Components::get() else {

@@ -63,7 +63,6 @@ fn a_local_file_needs_each_body_once() {
     is_fetched_once(&env, &["--sink", &url]);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn postgis_needs_each_body_once() {
     let Some(cluster) = require("postgres", Postgres::shared()) else {
@@ -74,7 +73,6 @@ fn postgis_needs_each_body_once() {
     is_fetched_once(&env, &["--sink", &cluster.url(&database)]);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_topic_needs_each_body_once() {
     let Some(real) = Components::get() else {

@@ -93,7 +93,6 @@ fn report(site: &Site, code: i32, group: &str, options: &str) -> Value {
     site.run(code, &line, "").report()
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_that_keeps_up_reads_what_the_guide_reports_and_equals_the_export() {
     use super::manual::{blocks, page, run};
@@ -186,7 +185,6 @@ async fn a_shard_that_falls_behind_fails_the_test_without_being_incomplete() {
     shard.stop().await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_on_a_plain_topic_cannot_say_whether_it_is_incomplete() {
     let Some(site) = Site::kafka("load-plain") else {
@@ -203,7 +201,6 @@ async fn a_shard_on_a_plain_topic_cannot_say_whether_it_is_incomplete() {
     assert_eq!(report["groups"][0]["read"], shard.stop().await, "{report}");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_behind_a_router_catches_up_only_while_the_router_runs() {
     let Some(site) = Site::kafka("load-routed") else {

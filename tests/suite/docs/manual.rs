@@ -32,7 +32,6 @@ pub(super) fn run(commands: &[String], env: &[(String, String)]) -> String {
     text
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_commands_of_the_readme_work() {
     use geoclaim_tests::components::ports;
@@ -67,7 +66,6 @@ fn the_commands_of_the_readme_work() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_commands_of_the_guide_to_kafka_work() {
     let Some(real) = Components::get() else {

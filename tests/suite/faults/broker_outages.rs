@@ -8,7 +8,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-#[cfg(feature = "servers")]
 use geoclaim_common::kafka::{KafkaSettings, KafkaTopic, KafkaWriter, read_topic};
 use geoclaim_common::{
     Envelope,
@@ -21,7 +20,6 @@ use geoclaim_tests::{
     proxy::ProxyMode,
     sample::{large, lines, point},
 };
-#[cfg(feature = "servers")]
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions},
@@ -29,7 +27,6 @@ use rdkafka::{
     mocking::MockCluster,
 };
 
-#[cfg(feature = "servers")]
 use crate::support::kafka_behind_a_proxy;
 use crate::support::{
     Components, ConsumerFixture, THEN, assert_adds_up, feature_ids, memory, produces, publish_to,
@@ -38,7 +35,6 @@ use crate::support::{
 
 const AREA: &str = "[0,0,40,40]";
 
-#[cfg(feature = "servers")]
 pub fn records(brokers: &str, topic: &str) -> Vec<StoredRecord> {
     let mut records = Vec::new();
     let read = read_topic(&KafkaSettings::new(brokers), topic, |record| {
@@ -66,7 +62,6 @@ pub fn points(count: usize) -> String {
     )
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_queue_of_the_producer_delays_records_and_drops_none() {
     let cluster = MockCluster::new(1).unwrap();
@@ -100,7 +95,6 @@ async fn a_full_queue_of_the_producer_delays_records_and_drops_none() {
     assert_eq!(read.await.unwrap(), (0..200).collect::<Vec<_>>());
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn events_whose_delivery_timed_out_are_repeated_with_the_same_ids() {
     let Some((kafka, proxy, brokers)) = kafka_behind_a_proxy() else {
@@ -176,7 +170,6 @@ async fn an_envelope_that_no_record_can_hold_is_rejected_before_its_body_is_stor
     assert_eq!((bodies.count(), topic.records().len()), (0, 0));
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_stays_in_its_group_during_a_fetch_longer_than_the_poll_interval() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -256,7 +249,6 @@ async fn a_record_that_is_stuck_holds_the_offset_and_later_ones_are_not_applied_
     assert_eq!(feature_ids(&bench.gpkg()).len(), 301);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_consumer_says_that_records_expired_before_it_read_them() {
     let Some(real) = Components::get() else {
@@ -324,7 +316,6 @@ fn a_consumer_says_that_records_expired_before_it_read_them() {
 }
 
 /// Deletes the records before an offset, as retention does. -1 is the end.
-#[cfg(feature = "servers")]
 pub(crate) fn delete_before(brokers: &str, topic: &str, offset: i64) {
     let mut config = ClientConfig::new();
     let admin: AdminClient<DefaultClientContext> =

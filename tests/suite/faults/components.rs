@@ -11,7 +11,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-#[cfg(feature = "servers")]
 use geoclaim_common::kafka::{KafkaSettings, KafkaTopic, KafkaWriter, TransactionalWriter};
 use geoclaim_common::{
     Fault, FaultKind,
@@ -30,7 +29,6 @@ use geoclaim_tests::{
     faulty::{Behaviour, FaultyStore, Operation},
     sample::{large, lines, point},
 };
-#[cfg(feature = "servers")]
 use rdkafka::{
     mocking::{MockCluster, MockCoordinator},
     types::{RDKafkaApiKey, RDKafkaRespErr},
@@ -51,7 +49,6 @@ fn record(n: usize) -> OutgoingRecord {
 }
 
 /// Reads a topic to its end. Returns the values of its records.
-#[cfg(feature = "servers")]
 async fn values(settings: &KafkaSettings, topic: &str) -> Vec<usize> {
     let topic = KafkaTopic::new(settings.clone(), topic)
         .group("check")
@@ -72,7 +69,6 @@ async fn values(settings: &KafkaSettings, topic: &str) -> Vec<usize> {
     values
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_that_failed_for_good_is_made_anew_and_sends_the_rest_again_in_order() {
     let cluster = MockCluster::new(1).unwrap();
@@ -103,7 +99,6 @@ async fn a_producer_that_failed_for_good_is_made_anew_and_sends_the_rest_again_i
     assert!(first_seen.is_sorted(), "{first_seen:?}");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_has_given_up_tries_a_new_client_for_later_records() {
     let cluster = MockCluster::new(1).unwrap();
@@ -119,7 +114,6 @@ async fn a_writer_that_has_given_up_tries_a_new_client_for_later_records() {
     assert_eq!(values(&settings, "t").await, [1]);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_without_a_leader_holds_up_no_acknowledgement_of_another_one() {
     use futures_util::FutureExt as _;
@@ -148,7 +142,6 @@ async fn a_partition_without_a_leader_holds_up_no_acknowledgement_of_another_one
     waiting.acknowledged().await.unwrap();
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_that_the_broker_does_not_accept_is_reported() {
     let cluster = MockCluster::new(1).unwrap();
@@ -183,7 +176,6 @@ async fn a_record_that_the_broker_does_not_accept_is_reported() {
 
 /// A transaction commits the offsets of the group. If the coordinator of the group is gone, the
 /// write must fail in time, and a later write must succeed with the new coordinator.
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_ends_although_the_group_has_lost_its_coordinator() {
     let cluster = MockCluster::new(2).unwrap();
@@ -381,7 +373,6 @@ async fn take_all(
     records
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_that_goes_away_while_paused_is_read_on_when_it_comes_back() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -440,7 +431,6 @@ async fn a_partition_that_goes_away_while_paused_is_read_on_when_it_comes_back()
 
 /// A second consumer joins while fetches of the first one stall. Every event must be applied
 /// exactly once.
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebalance_in_the_middle_of_fetches_loses_nothing_and_applies_nothing_twice() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

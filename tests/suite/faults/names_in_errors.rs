@@ -30,7 +30,6 @@ fn a_folder_that_is_named_like_a_refusal_is_a_store() {
 }
 
 /// Publishes to a bucket whose server answers each request with this error.
-#[cfg(feature = "servers")]
 fn publish_against(status: u16, code: &str, message: &str) -> geoclaim_tests::binary::FinishedRun {
     let page = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
     let port = geoclaim_tests::http_server::start(move |_, _| (status, page.clone()));
@@ -46,7 +45,6 @@ fn publish_against(status: u16, code: &str, message: &str) -> geoclaim_tests::bi
     geoclaim_tests::binary::run_in(&args, &env, input.as_bytes(), Some(machine.path()))
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_message_of_a_server_names_no_setting() {
     let message = "no (setting `max_delete`)";
@@ -55,7 +53,6 @@ fn the_message_of_a_server_names_no_setting() {
     assert!(!run.stderr.contains("--max-delete"), "{}", run.stderr);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_message_of_a_server_does_not_make_a_refusal_an_outage() {
     let message = "no access to ExpiredToken/503 Service Unavailable";

@@ -10,7 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-#[cfg(feature = "servers")]
 use geoclaim_common::kafka::{KafkaSettings, KafkaWriter, read_topic};
 use geoclaim_common::{
     Fault, FaultKind,
@@ -25,7 +24,6 @@ use geoclaim_tests::{
     proxy::{Proxy, ProxyMode},
     sample::{large, lines, point},
 };
-#[cfg(feature = "servers")]
 use rdkafka::mocking::MockCluster;
 
 use crate::support::{Components, history_of, memory, run_named};
@@ -77,7 +75,6 @@ async fn a_store_that_has_gone_ends_the_run() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_has_gone_ends_the_run() {
     let cluster = MockCluster::new(1).unwrap();
@@ -142,7 +139,6 @@ async fn a_sweep_that_allows_no_time_for_a_delivery_ends_the_run_at_once() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn sigterm_ends_a_publisher_whose_store_does_not_answer_within_thirty_seconds() {
     let Some(real) = Components::get() else {

@@ -33,7 +33,6 @@ struct RemoteSite {
 }
 
 impl RemoteSite {
-    #[cfg(feature = "servers")]
     fn new(bucket: &str) -> Option<Self> {
         let store = require("seaweedfs", SeaweedFs::shared())?;
         store.create_bucket(bucket).unwrap();
@@ -87,7 +86,6 @@ impl RemoteSite {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn downloads_continue_where_the_line_has_cut_them() {
     let Some(site) = RemoteSite::new("cut-line") else {
@@ -110,7 +108,6 @@ fn downloads_continue_where_the_line_has_cut_them() {
 }
 
 /// Each transfer takes longer than the 30 seconds after which a silent one ends.
-#[cfg(feature = "servers")]
 #[test]
 fn a_transfer_that_makes_progress_has_no_timeout() {
     let (Some(up), Some(down)) = (RemoteSite::new("slow-up"), RemoteSite::new("slow-down")) else {
@@ -134,7 +131,6 @@ fn a_transfer_that_makes_progress_has_no_timeout() {
     });
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_download_from_a_url_continues_after_a_cut() {
     let Some(site) = RemoteSite::new("cut-url") else {

@@ -122,7 +122,6 @@ fn unfinished(bodies: &Path) -> usize {
         .count()
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_put_whose_answer_is_lost_publishes_once() {
     static IS_CUT: AtomicBool = AtomicBool::new(false);
@@ -149,7 +148,6 @@ fn a_put_whose_answer_is_lost_publishes_once() {
     assert_eq!(verified(&place), 1);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_store_that_says_nothing_delays_a_publisher_and_loses_nothing() {
     let (Some(real), Some(mut store)) =
@@ -202,7 +200,6 @@ async fn sixty_four_publishers_of_the_same_bytes_store_them_once() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_transfer_that_is_cut_is_continued_or_repeated() {
     let Some(real) = Components::get() else {

@@ -76,7 +76,6 @@ fn a_body_in_another_reference_system_is_measured_in_it_unless_the_flag_contradi
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn bodies_in_another_system_are_filtered_and_applied_like_any_other() {
     let Some(real) = Components::get() else {

@@ -174,7 +174,6 @@ async fn a_job_says_that_its_group_has_run_without_the_rule_or_with_other_areas(
     assert_eq!(job(MIDDLE).await.unwrap().notices, [Notice::SelectionMoved]);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_outlives_a_rebalance_in_the_middle_of_a_move() {
     use crate::support::site::wait_until;

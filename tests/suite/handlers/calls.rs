@@ -10,11 +10,9 @@ use geoclaim::{AreaSet, CopyGap, Fault, FaultKind, NewFeature, Notice, RegionEve
 use geoclaim_tests::random::Random;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-#[cfg(feature = "servers")]
 use tokio::sync::watch;
 
 use super::table::{HandlerTable, send};
-#[cfg(feature = "servers")]
 use crate::support::site::wait_until;
 use crate::support::{
     release::{Line, Release, WEST, id},
@@ -167,14 +165,12 @@ async fn no_call_begins_after_its_partition_is_given_up() {
     assert_eq!(*calls.lock(), 2);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebalance_waits_for_the_running_calls_and_leaves_the_others_to_the_successor() {
     rebalance_during_calls(1).await;
     rebalance_during_calls(8).await;
 }
 
-#[cfg(feature = "servers")]
 async fn rebalance_during_calls(allowed: usize) {
     let name = format!("handler-revoked-calls-{allowed}");
     let Some(site) = Site::kafka(&name) else {

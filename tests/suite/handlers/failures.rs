@@ -233,7 +233,6 @@ async fn a_repeated_removal_behind_the_only_snapshot_does_not_hide_the_real_one(
     assert_eq!(*applied.lock(), ["a1", "a2", "a3", "a4"]);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redrive_brings_a_running_handler_its_own_letters_unless_they_are_outdated() {
     let Some(site) = Site::kafka("handler-redrive") else {
@@ -264,7 +263,6 @@ async fn a_redrive_brings_a_running_handler_its_own_letters_unless_they_are_outd
     running.abort();
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_run_of_a_group_says_that_its_topic_was_recreated() {
     let Some(site) = Site::kafka("handler-recreated") else {
@@ -281,7 +279,6 @@ async fn each_run_of_a_group_says_that_its_topic_was_recreated() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_handler_on_a_plain_topic_is_told_that_the_rule_has_only_the_log() {
     let Some(site) = Site::kafka("handler-plain") else {

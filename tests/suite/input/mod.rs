@@ -5,7 +5,6 @@ mod limits;
 mod near_json;
 mod pages;
 mod parquet;
-#[cfg(feature = "servers")]
 mod postgis;
 mod systems;
 mod typed;

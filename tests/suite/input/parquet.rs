@@ -120,7 +120,6 @@ fn a_bad_row_is_named_and_lost_ordinates_are_counted() {
     assert_eq!(copied(&site), ["0", "1"]);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_public_bucket_in_another_region_needs_no_credentials() {
     let Some(site) = with_files("hive") else {

@@ -110,7 +110,6 @@ async fn the_jobs_of_a_connection_share_a_store_in_memory() {
     assert_eq!((report.fetched, report.applied), (1, 1));
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_sink_is_refused_without_its_password() {
     let folder = tempfile::tempdir().unwrap();

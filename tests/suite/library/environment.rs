@@ -49,7 +49,6 @@ pub(crate) fn ask(task: &str, folder: &Path, variables: Variables<'_>) -> String
 }
 
 fn describe(place: &TopicPlace, topic: &str, dead_letters: &str) -> String {
-    #[cfg(feature = "servers")]
     if let TopicPlace::Kafka(kafka) = place {
         let properties = kafka.properties.iter().collect::<Vec<_>>();
         return format!("{} {properties:?} {topic} {dead_letters}", kafka.brokers);
@@ -130,7 +129,6 @@ fn a_store_alone_is_a_dataset_and_no_file_of_settings_counts() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_properties_of_the_variable_replace_those_of_the_file() {
     let folder = tempfile::tempdir().unwrap();
@@ -149,7 +147,6 @@ fn the_properties_of_the_variable_replace_those_of_the_file() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_connection_needs_no_topic_until_a_job_opens() {
     let folder = tempfile::tempdir().unwrap();
@@ -176,20 +173,16 @@ fn an_error_names_its_variable_and_no_secret() {
         (local, "STORE", b"s3://a:hunter2@\xff", "not UTF-8"),
         (local, "DEAD_LETTER_TOPIC", b"", "it is empty"),
     ];
-    if cfg!(feature = "servers") {
-        let of_kafka: [(&str, &[u8], &str); 6] = [
-            ("KAFKA_CONFIG", b"", "it is empty"),
-            ("KAFKA_CONFIG", b"absent", "from absent"),
-            ("KAFKA_CONFIG", b"sasl.password=hunter2", "does not exist"),
-            ("KAFKA_PROPERTIES", b"\nhunter2", "line 2"),
-            ("KAFKA_PROPERTIES", b"sasl.password=hunter2\xff", "UTF-8"),
-            ("KAFKA_PROPERTIES", b"sasl.password=hunter2", "mechanism"),
-        ];
-        cases.extend(of_kafka.map(|(name, value, cause)| (kafka, name, value, cause)));
-        cases.push((&kafka[..1], "TOPIC", b"ships", "set GEOCLAIM_STORE"));
-    } else {
-        cases.push((kafka, "BROKERS", b"127.0.0.1:1", "Cargo feature kafka"));
-    }
+    let of_kafka: [(&str, &[u8], &str); 6] = [
+        ("KAFKA_CONFIG", b"", "it is empty"),
+        ("KAFKA_CONFIG", b"absent", "from absent"),
+        ("KAFKA_CONFIG", b"sasl.password=hunter2", "does not exist"),
+        ("KAFKA_PROPERTIES", b"\nhunter2", "line 2"),
+        ("KAFKA_PROPERTIES", b"sasl.password=hunter2\xff", "UTF-8"),
+        ("KAFKA_PROPERTIES", b"sasl.password=hunter2", "mechanism"),
+    ];
+    cases.extend(of_kafka.map(|(name, value, cause)| (kafka, name, value, cause)));
+    cases.push((&kafka[..1], "TOPIC", b"ships", "set GEOCLAIM_STORE"));
 
     let folder = tempfile::tempdir().unwrap();
     for (others, name, value, cause) in cases {

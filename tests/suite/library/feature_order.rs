@@ -414,7 +414,6 @@ fn the_program_takes_the_order_and_refuses_it_for_a_topic() {
     let line = geoclaim_tests::sample::point("a", 1.0, 1.0);
     site.run(0, "publish - --order feature", &line);
     assert_eq!(logged(&site), ["a@1"]);
-    #[cfg(feature = "servers")]
     if let Some(site) = Site::kafka("order-from") {
         let refused = site.run(2, "publish --from other --order feature", "");
         assert!(

@@ -7,14 +7,12 @@ mod feature_order;
 mod feed;
 mod histories;
 mod independent_feed;
-#[cfg(feature = "servers")]
 mod kafka;
 mod own_store;
 mod positions;
 mod publish;
 mod recovery;
 mod selection;
-#[cfg(feature = "servers")]
 mod service;
 mod shard;
 mod tables;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
-#[cfg(feature = "servers")]
 use geoclaim::Referrers;
 use geoclaim::{
     Connection, CopyGap, KeepReleases, PullJob, Source,
@@ -77,7 +76,6 @@ async fn each_job_of_a_dataset_uses_the_client_and_a_copy_remembers_only_a_real_
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_job_of_a_stream_uses_the_client() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

@@ -13,10 +13,8 @@ use geoclaim_tests::{
 };
 use tokio::sync::oneshot;
 
-#[cfg(feature = "servers")]
 use super::kafka::published;
 use super::{copy, points, rows};
-#[cfg(feature = "servers")]
 use crate::faults::broker_outages::delete_before;
 use crate::support::{feature_ids, files_below};
 
@@ -65,7 +63,6 @@ async fn a_replay_with_other_areas_is_undone_by_the_next_run() {
     assert_eq!(rows(&file), ["a@1"]);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_redrive_brings_back_no_feature_that_left_or_was_deleted() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {
@@ -121,7 +118,6 @@ async fn a_late_redrive_brings_back_no_feature_that_left_or_was_deleted() {
     assert_eq!(consume("late").await.1, ["kept"]);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_sink_and_a_second_one_of_the_group_catch_up() {
     let Some((data, folder)) = published("restored").await else {
@@ -158,7 +154,6 @@ async fn a_restored_sink_and_a_second_one_of_the_group_catch_up() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn two_running_members_follow_other_areas_and_a_restored_database() {
     let (Some((data, folder)), Some(postgres)) = (

@@ -3,14 +3,11 @@
 use std::{fs, path::Path};
 
 use geoclaim::Connection;
-#[cfg(feature = "servers")]
 use geoclaim::sink::OutputOptions;
 use geoclaim_tests::components::{Kafka, Postgres, require};
 
-#[cfg(feature = "servers")]
 use super::kafka::published;
 use super::{copy, points, rows};
-#[cfg(feature = "servers")]
 use crate::faults::broker_outages::delete_before;
 use crate::support::files_below;
 
@@ -62,7 +59,6 @@ async fn a_consumer_with_other_areas_leaves_the_rows_of_the_first() {
     assert_eq!(rows(&file), ["a@1", "b@9"]);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_has_only_the_features_of_a_recreated_directory() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {
@@ -84,7 +80,6 @@ async fn a_table_has_only_the_features_of_a_recreated_directory() {
     assert_eq!(postgres.query(&database, query).unwrap().trim(), "a@3");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_that_shares_its_group_with_another_sink_gets_all_partitions() {
     let Some((data, folder)) = published("shared-group").await else {
@@ -106,7 +101,6 @@ async fn a_run_that_shares_its_group_with_another_sink_gets_all_partitions() {
     assert_eq!(rows(&second).len(), 20);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_sink_passes_other_areas_on_and_its_markers_are_no_missed_records() {
     let Some((data, folder)) = published("passed-on").await else {

@@ -61,7 +61,6 @@ async fn check_alternation(
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_of_geoclaim_goes_on_with_either_crate_without_a_resync() {
     let Some((whole, folder)) = super::kafka::published("either-crate").await else {

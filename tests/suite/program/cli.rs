@@ -10,7 +10,6 @@ use geoclaim_tests::{
 
 use crate::support::Components;
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_wrong_command_line_is_status_2_and_says_what_to_do() {
     let folder = tempfile::tempdir().unwrap();
@@ -192,7 +191,6 @@ fn a_plan_reports_invalid_features_and_counts_the_others() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_topic_or_bucket_that_is_not_there_is_named() {
     let Some(real) = Components::get() else {
@@ -233,7 +231,6 @@ fn a_topic_or_bucket_that_is_not_there_is_named() {
     assert!(run.stderr.contains("--create-topic"), "{}", run.stderr);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_repeated_run_has_one_effect_and_another_run_has_its_own() {
     let Some(real) = Components::get() else {
@@ -315,7 +312,6 @@ fn a_repeated_run_has_one_effect_and_another_run_has_its_own() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_stream_of_features_comes_out_one_a_line() {
     let Some(real) = Components::get() else {
@@ -354,7 +350,6 @@ fn a_stream_of_features_comes_out_one_a_line() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_publish_that_is_stopped_says_so_and_how_to_repeat_it() {
     let Some(real) = Components::get() else {
@@ -394,7 +389,6 @@ fn a_publish_that_is_stopped_says_so_and_how_to_repeat_it() {
     assert!(!report["run"].as_str().unwrap().is_empty());
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn sigterm_finishes_commits_and_leaves_and_nothing_is_lost() {
     let Some(real) = Components::get() else {
@@ -438,7 +432,6 @@ fn sigterm_finishes_commits_and_leaves_and_nothing_is_lost() {
     assert_eq!(count(&gpkg), 100);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_killed_consumer_loses_nothing_and_applies_nothing_twice() {
     let Some(real) = Components::get() else {

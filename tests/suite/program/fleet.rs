@@ -1,13 +1,11 @@
 //! `geoclaim load --regions`.
 
-#[cfg(feature = "servers")]
 use crate::support::copy::SiteCopy;
 use crate::support::site::Site;
 
 const FLEET: &str =
     "load --regions 3 --duration 2s --rate 60 --features 60 --large 10 --max-size 400KiB";
 
-#[cfg(feature = "servers")]
 #[test]
 fn each_region_of_a_fleet_verifies_and_reports_its_bytes() {
     let Some(site) = Site::kafka("fleet") else {
@@ -35,7 +33,6 @@ fn each_region_of_a_fleet_verifies_and_reports_its_bytes() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn behind_a_router_each_region_reads_less_than_the_router() {
     let Some(site) = Site::kafka("routed-fleet") else {
@@ -99,7 +96,6 @@ fn the_check_of_a_fleet_names_the_events_that_a_region_writes_twice() {
     assert_eq!(report["lost"], 0, "{report}");
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_regions_of_a_checked_fleet_can_share_a_database() {
     let Some(copy) = SiteCopy::postgis(Site::local()) else {

@@ -370,7 +370,6 @@ fn settings_come_from_a_file() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn kafka_properties_in_the_environment_can_have_comments() {
     let machine = Machine::new();
@@ -388,7 +387,6 @@ fn kafka_properties_in_the_environment_can_have_comments() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn servers_that_are_not_there_are_reported_within_three_seconds() {
     let machine = Machine::new();

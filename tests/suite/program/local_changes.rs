@@ -280,7 +280,6 @@ fn a_resolved_long_edge_meets_only_near_areas() {
     assert_eq!(areas.as_deref(), Ok(r#"["2"]"#));
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn consumers_of_one_database_get_all_events() {
     let Some(cluster) = require("postgres", Postgres::shared()) else {

@@ -166,7 +166,6 @@ fn settings_files_are_checked_as_a_whole() {
     assert_eq!([id(&[]), id(&["--id-property", "code"])], ["b", "c"]);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_running_consumer_exports_metrics_and_says_when_it_is_ready() {
     let Some(real) = Components::get() else {
@@ -252,7 +251,6 @@ fn a_running_consumer_exports_metrics_and_says_when_it_is_ready() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn an_event_that_was_published_twice_differs_from_a_redelivery() {
     let Some(real) = Components::get() else {

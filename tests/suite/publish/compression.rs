@@ -202,7 +202,6 @@ async fn a_body_that_does_not_get_shorter_is_stored_as_it_is() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn the_command_line_compresses_and_everything_else_goes_on_as_before() {
     let Some(real) = Components::get() else {

@@ -112,7 +112,6 @@ fn consume(
     (run, applied)
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn every_country_goes_through_and_exactly_those_that_intersect_are_applied() {
     let Some(real) = Components::get() else {

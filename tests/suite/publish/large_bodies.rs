@@ -28,7 +28,6 @@ use geoclaim_tests::{
 };
 use object_store::ObjectStore as _;
 
-#[cfg(feature = "servers")]
 use crate::support::s3;
 use crate::support::{Components, ConsumerFixture, THEN, memory, publish_to, run_named};
 
@@ -212,7 +211,6 @@ async fn a_body_above_the_limit_or_above_what_its_sink_can_hold_is_set_aside_unf
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_giant_goes_to_a_bucket_in_parts_and_comes_back_in_ranges() {
     let Some(real) = Components::get() else {

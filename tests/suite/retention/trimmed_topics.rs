@@ -6,7 +6,6 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-#[cfg(feature = "servers")]
 use geoclaim_common::kafka::{self, KafkaSettings, KafkaTopic};
 use geoclaim_common::{
     Fault, FaultKind,
@@ -15,10 +14,8 @@ use geoclaim_common::{
         PositionKeeper, Prefilter, RecordView, ReplayFrom, SourceEnd, SourceItem, SourceSettings,
     },
 };
-#[cfg(feature = "servers")]
 use geoclaim_tests::components::EmbeddedBroker;
 use geoclaim_tests::components::{Kafka, require};
-#[cfg(feature = "servers")]
 use rdkafka::{
     ClientConfig,
     admin::{AdminClient, AdminOptions},
@@ -26,7 +23,6 @@ use rdkafka::{
     util::Timeout,
 };
 
-#[cfg(feature = "servers")]
 use crate::support::{unread_records, writer_of};
 
 /// Keeper that starts at a given offset, and lists what a source does.
@@ -102,7 +98,6 @@ async fn append(writer: impl EnvelopeWriter, count: usize) {
     }
 }
 
-#[cfg(feature = "servers")]
 fn offsets_in(kafka: &KafkaSettings, topic: &str, range: Range<i64>) -> Result<Vec<i64>, Fault> {
     let mut offsets = Vec::new();
     let is_whole = kafka::read_ranges(kafka, topic, &[(0, range)].into(), &mut |record| {
@@ -114,7 +109,6 @@ fn offsets_in(kafka: &KafkaSettings, topic: &str, range: Range<i64>) -> Result<V
 }
 
 /// Creates a topic with the offsets 2 to 4.
-#[cfg(feature = "servers")]
 async fn trimmed(name: &str) -> Option<(KafkaSettings, String)> {
     let broker = require("kafka", Kafka::shared())?;
     let kafka = KafkaSettings::new(broker.bootstrap());
@@ -126,7 +120,6 @@ async fn trimmed(name: &str) -> Option<(KafkaSettings, String)> {
     Some((kafka, topic))
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_source_starts_where_its_keeper_says_and_reports_what_it_misses() {
     let Some((kafka, topic)) = trimmed("starts").await else {
@@ -171,7 +164,6 @@ async fn a_local_topic_behaves_as_kafka_after_trimming_and_keeps_its_end() {
     assert_eq!(topic.extent().unwrap().1, 4..6);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_range_is_read_exactly_or_not_at_all() {
     let Some((kafka, topic)) = trimmed("ranges").await else {
@@ -203,7 +195,6 @@ async fn a_range_is_read_exactly_or_not_at_all() {
     assert_eq!(offsets_in(&kafka, &topic, 3..7).unwrap(), [3, 4]);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_topic_has_another_id() {
     let Some((kafka, topic)) = trimmed("ids").await else {
@@ -229,7 +220,6 @@ async fn a_recreated_topic_has_another_id() {
     assert!(!second.is_kept_forever);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_embedded_broker_reports_offsets_without_settings() {
     let broker = EmbeddedBroker::start().unwrap();

@@ -4,7 +4,6 @@
 //! Each case expects the error about its secret. Any other error would come before the program has
 //! read the secret.
 
-#[cfg(feature = "servers")]
 use geoclaim_tests::components::EmbeddedBroker;
 use geoclaim_tests::{binary, sample::point};
 
@@ -45,7 +44,6 @@ fn refuses(args: &[&[&str]], env: &[(&str, &str)], words: &[&str]) {
     assert!(!output.contains(SECRET), "{args:?} {env:?}: {output}");
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_secret_in_a_wrong_kafka_property_is_not_repeated() {
     // The program passes the properties to its client only when it has reached a broker.
@@ -73,7 +71,6 @@ fn a_secret_in_a_wrong_kafka_property_is_not_repeated() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_password_in_a_url_is_not_repeated() {
     let local = ["--local", "data"];

@@ -54,7 +54,6 @@ fn refused(
     run(folder, &line, &env, &large("new"))
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_missing_permission_for_the_key_stops_the_run_with_the_words_of_the_server() {
     const MESSAGE: &str = "arn:aws:iam::1:user/reader is not authorized to perform: kms:Decrypt";
@@ -84,7 +83,6 @@ fn a_missing_permission_for_the_key_stops_the_run_with_the_words_of_the_server()
     assert!(has(&published) && !is_misleading, "{}", published.stderr);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn errors_of_the_server_keep_their_cause() {
     let folder = tempfile::tempdir().unwrap();
@@ -116,7 +114,6 @@ fn errors_of_the_server_keep_their_cause() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn an_endpoint_without_tls_needs_any_true_value() {
     let folder = tempfile::tempdir().unwrap();
@@ -135,7 +132,6 @@ fn an_endpoint_without_tls_needs_any_true_value() {
     assert!(allowed.contains("cannot be reached"), "{allowed}");
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn profiles_give_the_keys_the_region_and_the_endpoint() {
     let all = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["s3:*"],"Resource":["*"]}]}"#;

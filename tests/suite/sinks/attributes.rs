@@ -219,7 +219,6 @@ fn a_file_can_be_copied_while_its_consumer_is_idle() {
     assert_eq!(consumer.wait().code(), 0);
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn postgis_has_typed_columns_that_grow_with_the_data() {
     let Some(cluster) = require("postgres", Postgres::shared()) else {
@@ -313,7 +312,6 @@ fn the_geopackage_describes_its_layer() {
 
 /// Checks that an index or a view of the user, or a column of the same name, does not stop the
 /// consumer.
-#[cfg(feature = "servers")]
 #[test]
 fn what_users_add_to_the_tables_stops_no_consumer() {
     let local = LocalRun::new();

@@ -203,7 +203,6 @@ async fn a_loaded_event_stays_recorded_after_the_next_one(database: SinkDatabase
     assert_eq!(database.query(events), "3\n4");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_load_writes_the_ledger_of_a_postgis_layer_that_an_earlier_release_has_made() {
     let Some(database) = SinkDatabase::postgis() else {
@@ -232,7 +231,6 @@ async fn a_load_writes_the_ledger_of_a_postgis_layer_that_an_earlier_release_has
     assert_eq!(found.len(), 1);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_load_gives_postgis_each_type_exactly_and_respects_a_type_of_the_user() {
     let Some(database) = SinkDatabase::postgis() else {

@@ -23,10 +23,8 @@ use geoclaim_tests::{
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path, prefix::PrefixStore};
 
-#[cfg(feature = "servers")]
 use crate::support::s3;
 use crate::support::{Components, memory};
-#[cfg(feature = "servers")]
 use crate::support::{azure, gcs};
 
 async fn sink(store: &Store, parameters: ClipParameters, existing: Existing) -> ObjectSink {
@@ -92,7 +90,6 @@ async fn copies_in_memory_and_in_a_local_directory_keep_the_contract() {
     keeps_the_contract(store::open(folder.path().to_str().unwrap()).unwrap()).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_on_seaweedfs_keep_the_contract() {
     let Some(real) = Components::get() else {
@@ -103,7 +100,6 @@ async fn copies_on_seaweedfs_keep_the_contract() {
     is_never_taken_for_the_output(Arc::new(PrefixStore::new(store, "damaged"))).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_on_azurite_keep_the_contract() {
     let Some(store) = azure("copies") else { return };
@@ -111,7 +107,6 @@ async fn copies_on_azurite_keep_the_contract() {
     is_never_taken_for_the_output(Arc::new(PrefixStore::new(store, "damaged"))).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_on_fake_gcs_server_where_puts_go_by_its_json_api_keep_the_contract() {
     let Some(store) = gcs("copies") else { return };
@@ -370,7 +365,6 @@ async fn what_cannot_be_clipped_is_refused_and_recorded() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_keeps_clipped_copies() {
     let Some(real) = Components::get() else {
@@ -453,7 +447,6 @@ async fn the_command_line_keeps_clipped_copies() {
 
 /// Stops a worker with SIGSTOP right before it writes, until its lease has expired. Another worker
 /// writes the copy meanwhile. When the first one continues, it must not commit.
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_stood_still_past_its_lease_does_not_commit() {
     let Some(real) = Components::get() else {

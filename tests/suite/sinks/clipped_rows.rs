@@ -102,7 +102,6 @@ fn a_feature_that_only_touches_an_area_is_removed() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn postgis_has_the_part_in_the_current_areas() {
     let Some(cluster) = require("postgres", Postgres::shared()) else {
@@ -120,7 +119,6 @@ fn postgis_has_the_part_in_the_current_areas() {
     });
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_topic_has_the_part_in_the_areas() {
     let Some(real) = Components::get() else {

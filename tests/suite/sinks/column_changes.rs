@@ -133,7 +133,6 @@ async fn triggers_of_a_geopackage_survive_and_see_only_events() {
     assert_eq!(database.query("SELECT h FROM log"), "5.5");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn views_in_postgis_keep_their_owners_privileges_and_triggers() {
     let Some(database) = SinkDatabase::postgis() else {
@@ -170,7 +169,6 @@ async fn views_in_postgis_keep_their_owners_privileges_and_triggers() {
     assert_eq!(described(), before);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn postgis_fills_the_columns_after_a_long_query() {
     let Some(database) = SinkDatabase::postgis() else {
@@ -205,7 +203,6 @@ async fn postgis_fills_the_columns_after_a_long_query() {
     assert_eq!(database.query("SELECT unfilled FROM geoclaim_schema"), "0");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn postgis_fills_a_column_when_a_view_no_longer_needs_its_old_type() {
     let Some(database) = SinkDatabase::postgis() else {
@@ -225,7 +222,6 @@ async fn postgis_fills_a_column_when_a_view_no_longer_needs_its_old_type() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_waits_for_a_wider_type_writes_for_that_type() {
     let Some(database) = SinkDatabase::postgis() else {

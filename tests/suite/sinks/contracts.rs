@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-#[cfg(feature = "servers")]
 use geoclaim_common::kafka::{KafkaSettings, KafkaTopic, KafkaWriter};
 use geoclaim_common::{
     Fault, store,
@@ -11,7 +10,6 @@ use geoclaim_common::{
         PassThroughPrefilter, PolledSource, ReplayFrom, SourceEnd, SourceItem, SourceSettings,
     },
 };
-#[cfg(feature = "servers")]
 use geoclaim_tests::components::EmbeddedBroker;
 use geoclaim_tests::{
     components::{Kafka, SeaweedFs, require},
@@ -19,7 +17,6 @@ use geoclaim_tests::{
 };
 
 use crate::support::memory;
-#[cfg(feature = "servers")]
 use crate::support::{azure, bodies_in, gcs};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -33,7 +30,6 @@ async fn stores_keep_their_contract() {
     .await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn seaweedfs_keeps_the_contract_of_a_store() {
     let Some(weed) = require("seaweedfs", SeaweedFs::shared()) else {
@@ -43,7 +39,6 @@ async fn seaweedfs_keeps_the_contract_of_a_store() {
     contract::store(bodies_in(weed, "contract"), "seaweedfs").await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn minio_keeps_the_contract_of_a_store() {
     let Some(minio) = require("minio", SeaweedFs::start_with_accounts(true, &[])) else {
@@ -53,7 +48,6 @@ async fn minio_keeps_the_contract_of_a_store() {
     contract::store(bodies_in(&minio, "contract"), "minio").await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn azurite_keeps_the_contract_of_a_store() {
     let Some(store) = azure("contract") else {
@@ -62,7 +56,6 @@ async fn azurite_keeps_the_contract_of_a_store() {
     contract::store(store, "azurite").await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn fake_gcs_server_where_puts_go_by_its_json_api_keeps_the_contract_of_a_store() {
     let Some(store) = gcs("contract") else { return };
@@ -171,7 +164,6 @@ async fn read(
     Ok(seen)
 }
 
-#[cfg(feature = "servers")]
 async fn kafka_contract(settings: KafkaSettings, topic: &str) -> Result<(), Fault> {
     let sink = KafkaWriter::open(&settings, topic, 1 << 20)?;
     let open = |source| {
@@ -244,7 +236,6 @@ fn a_file_that_is_no_topic_is_refused_and_stays_as_it_is() {
     assert_eq!(std::fs::read(&path).unwrap(), b"my notes");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_embedded_broker_keeps_the_contract_of_a_stream() {
     let broker = EmbeddedBroker::start().unwrap();
@@ -256,7 +247,6 @@ async fn the_embedded_broker_keeps_the_contract_of_a_stream() {
     kafka_contract(settings, "t").await.unwrap();
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn apache_kafka_keeps_the_contract_of_a_stream() {
     let Some(kafka) = require("kafka", Kafka::shared()) else {

@@ -22,7 +22,6 @@ macro_rules! for_both {
                 super::$test(super::SinkDatabase::gpkg()).await;
             })*
         }
-        #[cfg(feature = "servers")]
         mod postgis {
             $(#[tokio::test(flavor = "multi_thread")]
             async fn $test() {
@@ -50,7 +49,6 @@ impl SinkDatabase {
         }
     }
 
-    #[cfg(feature = "servers")]
     pub fn postgis() -> Option<Self> {
         let cluster = require("postgres", Postgres::shared())?;
         Some(Self::Postgis(
@@ -60,7 +58,6 @@ impl SinkDatabase {
     }
 
     /// Returns a database in which the sink has to create the extension.
-    #[cfg(feature = "servers")]
     pub fn postgres_without_postgis() -> Option<Self> {
         let cluster = require("postgres", Postgres::shared())?;
         Some(Self::Postgis(cluster, cluster.create_database().unwrap()))

@@ -123,7 +123,6 @@ async fn removals_are_forgotten_in_all_pages(database: SinkDatabase) {
     assert_eq!(count(), "450");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_that_is_restored_alone_has_another_identity() {
     let Some(database) = SinkDatabase::postgis() else {
@@ -144,7 +143,6 @@ async fn a_table_that_is_restored_alone_has_another_identity() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn features_from_the_dump_of_another_cluster_are_listed_once() {
     let Some(database) = SinkDatabase::postgis() else {

@@ -321,7 +321,6 @@ async fn gdal_lists_the_layers_and_can_drop_one() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn schemas_are_created_and_share_postgis_in_public() {
     let Some(database) = SinkDatabase::postgres_without_postgis() else {

@@ -16,10 +16,8 @@ use geoclaim_tests::{
     faulty::{Behaviour, FaultyStore, Operation},
 };
 
-#[cfg(feature = "servers")]
 use crate::support::s3;
 use crate::support::{Components, memory};
-#[cfg(feature = "servers")]
 use crate::support::{azure, gcs};
 
 /// Duration of the leases. Stores report times in whole seconds, so it cannot be much shorter.
@@ -44,7 +42,6 @@ async fn leases_on_a_store_keep_their_contract() {
     tokio::join!(on_a_store(memory(), LASTS), on_a_store(local, LASTS));
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_on_seaweedfs_keep_their_contract() {
     let Some(real) = Components::get() else {
@@ -54,14 +51,12 @@ async fn leases_on_seaweedfs_keep_their_contract() {
     on_a_store(store, LASTS_ON_A_SERVER).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_on_azurite_keep_their_contract() {
     let Some(store) = azure("leases") else { return };
     on_a_store(store, LASTS_ON_A_SERVER).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_on_fake_gcs_server_where_puts_go_by_its_json_api_keep_their_contract() {
     let Some(store) = gcs("leases") else { return };
@@ -84,7 +79,6 @@ async fn leases_in_a_sqlite_file_keep_their_contract_and_intents_theirs() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_in_postgresql_keep_their_contract_and_intents_theirs() {
     let Some(cluster) = require("postgres", Postgres::shared()) else {

@@ -18,6 +18,5 @@ mod replica_rows;
 mod replica_status;
 mod side_effects;
 mod tables;
-#[cfg(feature = "servers")]
 mod topics;
 mod verification;

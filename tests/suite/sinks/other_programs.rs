@@ -89,7 +89,6 @@ async fn a_closed_geopackage_is_read_without_writing_to_its_folder() {
 }
 
 /// pg_tileserv and pg_featureserv serve the geometry columns whose type has an SRID, one for each table.
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn tile_servers_find_one_geometry_column_also_in_a_table_of_the_release() {
     let (Some(new), Some(old)) = (SinkDatabase::postgis(), SinkDatabase::postgis()) else {
@@ -108,7 +107,6 @@ async fn tile_servers_find_one_geometry_column_also_in_a_table_of_the_release() 
     assert_eq!(old.query(is_filled), "t|t|4326");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn an_upgrade_keeps_the_rows_of_a_materialized_view() {
     let Some(old) = SinkDatabase::postgis() else {
@@ -141,7 +139,6 @@ impl PostgisHook for LostSession {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn each_write_of_a_lease_has_read_committed_and_a_durable_commit() {
     use geoclaim_common::Digest;
@@ -174,7 +171,6 @@ async fn each_write_of_a_lease_has_read_committed_and_a_durable_commit() {
     assert_eq!(seen, "read committed|on|3");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test]
 async fn a_lost_session_names_the_mode_that_a_pooler_needs() {
     let Some(database) = SinkDatabase::postgis() else {

@@ -317,7 +317,6 @@ async fn rows_of_the_releases_are_equal(database: SinkDatabase) {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn postgis_compares_and_forgets_as_a_user_who_cannot_change_the_tables() {
     let Some(database) = SinkDatabase::postgis() else {

@@ -268,7 +268,6 @@ impl PostgisHook for Meeting {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_token_waits_for_two_members_that_both_doubt_the_copy() {
     let Some(database) = SinkDatabase::postgis() else {

@@ -22,7 +22,6 @@ struct Database {
 }
 
 impl Database {
-    #[cfg(feature = "servers")]
     fn fresh() -> Option<Self> {
         let cluster = require("postgres", Postgres::shared())?;
         Some(Self {
@@ -79,7 +78,6 @@ async fn lines_keep_the_contract_within_a_run() {
     contract::sink_within_a_run(&(Arc::new(LineSink::new(std::io::sink())) as Arc<dyn Sink>)).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn postgis_keeps_the_contract() {
     let Some(database) = Database::fresh() else {
@@ -103,7 +101,6 @@ async fn postgis_keeps_the_contract() {
     contract::one_of_many_again_and_again(&sinks).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_sinks_create_the_tables_once_and_refuse_a_newer_schema() {
     let Some(database) = Database::fresh() else {
@@ -131,7 +128,6 @@ async fn concurrent_sinks_create_the_tables_once_and_refuse_a_newer_schema() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn consumers_share_a_database_and_none_undoes_what_another_holds() {
     let Some(database) = Database::fresh() else {
@@ -171,7 +167,6 @@ async fn consumers_share_a_database_and_none_undoes_what_another_holds() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_that_postgis_cannot_hold_is_recorded_with_its_reason_and_the_others_stand() {
     let Some(database) = Database::fresh() else {
@@ -224,7 +219,6 @@ async fn a_state_that_postgis_cannot_hold_is_recorded_with_its_reason_and_the_ot
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_feature_keeps_its_highest_version_when_a_state_without_one_follows() {
     let folder = tempfile::tempdir().unwrap();
@@ -280,7 +274,6 @@ impl PostgisHook for TallyHook {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_of_an_embedder_are_in_the_same_transaction() {
     let Some(database) = Database::fresh() else {
@@ -320,7 +313,6 @@ async fn statements_of_an_embedder_are_in_the_same_transaction() {
     assert_eq!(database.query("SELECT count(*) FROM geoclaim_ledger"), "2");
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_is_applied_completely_after_the_database_ended_its_connection() {
     let Some(database) = Database::fresh() else {
@@ -383,7 +375,6 @@ async fn forgets(sink: &dyn Sink, other: &dyn Sink, age: impl Fn()) {
     );
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn old_events_of_the_ledger_are_forgotten_when_they_may_be() {
     let folder = tempfile::tempdir().unwrap();

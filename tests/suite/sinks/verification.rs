@@ -148,7 +148,6 @@ async fn verify_changes_no_copy_of_an_earlier_release(database: SinkDatabase) {
     }
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_role_that_may_only_select_verifies_a_table_in_any_schema() {
     let Some(database) = SinkDatabase::postgis() else {
@@ -322,7 +321,6 @@ async fn a_renamed_property_gets_its_name_back(database: SinkDatabase) {
     assert_eq!(copy.answers("name"), copy.fresh(&renamed).answers("name"));
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_column_that_the_rows_of_another_consumer_need_stays_wide() {
     let Some(database) = SinkDatabase::postgis() else {

@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use geoclaim::{ChangeBatches, ConsumeJob, FaultKind, FeatureChange, PublishSettings};
-#[cfg(feature = "servers")]
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer as _},
@@ -185,7 +184,6 @@ async fn a_job_that_a_trim_overtakes_gets_what_it_has_missed() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_that_starts_before_the_state_gets_what_a_trim_deletes() {
     let Some(site) = Site::kafka("changes-plain") else {
@@ -205,7 +203,6 @@ async fn a_job_that_starts_before_the_state_gets_what_a_trim_deletes() {
     assert_eq!(rows, release.west());
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_beyond_the_end_of_the_topic_begins_anew_and_stays_incomplete() {
     let Some(site) = Site::kafka("changes-beyond") else {
@@ -271,7 +268,6 @@ async fn a_group_refuses_other_areas_and_other_clipping() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_topic_was_recreated_only_a_new_group_can_follow_it() {
     let Some(site) = Site::kafka("changes-recreated") else {

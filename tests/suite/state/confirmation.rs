@@ -12,7 +12,6 @@ use crate::support::{
     site::{Site, wait_until},
 };
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_publish_fails_if_records_of_a_fast_clock_outlast_it() {
     let Some(site) = Site::kafka("confirmed-clock") else {

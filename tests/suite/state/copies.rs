@@ -103,7 +103,6 @@ async fn loading_into_a_correct_copy_rewrites_no_row() {
     assert_ne!(writes(), Ok(0));
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn added_partitions_spoil_neither_an_old_nor_a_new_copy() {
     let Some(site) = Site::kafka("state-partitions") else {
@@ -127,7 +126,6 @@ async fn added_partitions_spoil_neither_an_old_nor_a_new_copy() {
     _ = site.assert_copies(&last).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_consumer_gets_the_start_of_a_recreated_topic() {
     let Some(site) = Site::kafka("state-recreated") else {

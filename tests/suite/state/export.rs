@@ -117,7 +117,6 @@ async fn an_export_of_an_incomplete_state_says_so() {
     );
 }
 
-#[cfg(feature = "servers")]
 #[test]
 fn a_bucket_alone_gives_the_last_snapshot_and_its_time() {
     let Some(real) = Components::get() else {

@@ -12,7 +12,6 @@ use crate::support::{
     site::{Site, wait_until},
 };
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_sink_removes_features_whose_deletions_are_forgotten() {
     let Some(chain) = Chain::new("forgotten-sink") else {
@@ -53,7 +52,6 @@ async fn a_follower_that_has_missed_forgotten_deletions_is_incomplete_until_it_h
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_whose_offsets_have_expired_learns_of_forgotten_deletions() {
     for days in [24, 64] {
@@ -77,7 +75,6 @@ async fn a_follower_whose_offsets_have_expired_learns_of_forgotten_deletions() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_whose_first_run_broke_off_learns_of_forgotten_deletions() {
     for start in ["log", "snapshot", "log-before-snapshot"] {
@@ -114,7 +111,6 @@ async fn a_follower_whose_first_run_broke_off_learns_of_forgotten_deletions() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_has_had_no_feature_is_not_blamed_for_forgotten_deletions() {
     let Some(site) = Site::kafka("featureless-changes") else {
@@ -131,7 +127,6 @@ async fn a_follower_that_has_had_no_feature_is_not_blamed_for_forgotten_deletion
     follower.assert_gets(&site, &first.without(0..6)).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_whose_run_has_failed_is_not_blamed_for_deletions_that_it_has_read() {
     let Some(site) = Site::kafka("failed-changes") else {
@@ -172,7 +167,6 @@ fn note(site: &Site) -> Option<(PathBuf, Value)> {
     })
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_whose_offsets_have_expired_is_not_blamed_for_deletions_that_it_has_read() {
     for is_of_release in [false, true] {
@@ -200,7 +194,6 @@ async fn a_follower_whose_offsets_have_expired_is_not_blamed_for_deletions_that_
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_without_an_end_notes_its_offsets_while_it_runs() {
     let Some(site) = Site::kafka("running-changes") else {

@@ -176,7 +176,6 @@ async fn events_pass_a_comparison_and_do_not_interrupt_a_right_copy() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_member_of_a_group_stops_for_the_comparison_of_a_right_copy() {
     if let Some(copy) = Site::kafka("compared-live").and_then(SiteCopy::postgis) {

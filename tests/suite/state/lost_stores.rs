@@ -7,7 +7,6 @@ use crate::support::{
     site::Site,
 };
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_copy_with_a_mistyped_store_fails_and_the_right_store_heals_it() {
     for copy in SiteCopy::kafka("store-mistyped") {
@@ -41,7 +40,6 @@ async fn a_body_that_a_mistyped_store_lacks_fails_each_run_until_the_store_is_ri
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_publish_with_a_mistyped_store_fails_and_the_right_store_deletes() {
     let Some(site) = Site::kafka("store-mistyped-publish") else {
@@ -99,7 +97,6 @@ async fn a_copy_that_is_ahead_of_a_restored_directory_fails_while_the_store_is_w
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_sink_completes_the_state_of_an_output_that_it_has_refilled() {
     let Some(chain) = Chain::new("output-recreated") else {

@@ -96,7 +96,6 @@ async fn each_run_after_forgotten_deletions_says_so_until_the_group_is_new() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sink_whose_offsets_have_expired_gets_its_deletions_or_learns_that_they_are_forgotten() {
     for days in [24, 64] {
@@ -121,7 +120,6 @@ async fn a_sink_whose_offsets_have_expired_gets_its_deletions_or_learns_that_the
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_past_forgotten_deletions_leaves_each_run_incomplete() {
     let Some(site) = Site::kafka("reset-past-deletions") else {

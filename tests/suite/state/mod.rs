@@ -12,17 +12,14 @@ mod live_comparisons;
 mod lost_stores;
 mod missed_deletions;
 mod other_sinks;
-#[cfg(feature = "servers")]
 mod plain_topics;
 mod publishing;
 mod repeats;
 mod restores;
 mod snapshots;
-#[cfg(feature = "servers")]
 mod split_groups;
 mod spool;
 mod status;
-#[cfg(feature = "servers")]
 mod upgrades;
 mod verify;
 mod versions;

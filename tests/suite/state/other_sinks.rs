@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-#[cfg(feature = "servers")]
 use geoclaim::sink::OutputOptions;
 use geoclaim::{
     Fault, async_trait,
@@ -179,7 +178,6 @@ async fn a_replay_shows_the_removal_of_features_from_before_its_start() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kafka_sink_passes_on_that_a_feature_left_after_both_topics_were_trimmed() {
     let (Some(world), Some(mut region)) = (Site::kafka("state-world"), Site::kafka("state-region"))

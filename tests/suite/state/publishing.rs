@@ -161,7 +161,6 @@ async fn publishing_one_feature_reads_one_part_of_the_index() {
     assert_eq!(published.notices, []);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_feed_sends_every_event_also_with_an_equal_body() {
     let Some(site) = Site::kafka("state-feed") else {
@@ -202,7 +201,6 @@ async fn a_long_local_feed_notices_another_publisher() {
     _ = site.assert_copies(&release).await;
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_counts_the_changes_and_creates_and_stores_nothing() {
     for site in Site::local_and_kafka("state-dry-run") {

@@ -88,7 +88,6 @@ async fn a_backup_of_the_copy_that_is_later_than_the_restored_directory_becomes_
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_postgis_table_that_is_restored_without_its_bookkeeping_becomes_right() {
     let Some(copy) = SiteCopy::postgis(Site::local()) else {

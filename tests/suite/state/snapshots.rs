@@ -10,7 +10,6 @@ use geoclaim_tests::{
 
 use crate::support::{feature_ids, release::Release, site::Site};
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_region_reads_a_small_share_of_the_snapshot_after_kafka_has_deleted_every_record() {
     let Some(site) = Site::kafka("state-region-share") else {

@@ -1,6 +1,5 @@
 //! What `status` says about a stream, and about its copies.
 
-#[cfg(feature = "servers")]
 use geoclaim_tests::components::{Postgres, require};
 use serde_json::json;
 
@@ -44,7 +43,6 @@ async fn a_copy_of_a_stream_is_described_by_its_sink_alone() {
 
     let sinks = [
         Some("c.gpkg".to_owned()),
-        #[cfg(feature = "servers")]
         require("postgres", Postgres::shared()).map(|it| it.url(&it.create_database().unwrap())),
     ];
     for sink in sinks.into_iter().flatten() {
@@ -77,7 +75,6 @@ async fn a_copy_of_a_stream_is_described_by_its_sink_alone() {
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_layer_of_another_role_is_named_and_hides_no_other() {
     let Some(postgres) = require("postgres", Postgres::shared()) else {

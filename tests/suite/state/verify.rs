@@ -57,7 +57,6 @@ fn assert_finds_and_repairs_edits(site: &Site, sink: &str, edit: impl Fn()) {
     assert_eq!(run(0, "consume -e")["applied"], 0);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn edits_by_hand_are_found_and_repaired() {
     let (site, release) = (Site::local(), Release::of(10));

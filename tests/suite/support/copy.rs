@@ -2,7 +2,6 @@
 
 use std::process::Command;
 
-#[cfg(feature = "servers")]
 use geoclaim::sink::OutputOptions;
 use geoclaim::{AreaSet, ConsumeJob, Consumed, FeatureChange, sink::OnLeft};
 use geoclaim_tests::components::{Postgres, require};
@@ -20,23 +19,20 @@ pub struct SiteCopy {
 }
 
 impl SiteCopy {
-    /// Returns a copy in a GeoPackage and, with the feature `servers`, one in PostGIS. Each has a local
-    /// topic in the folder `data`.
+    /// Returns a copy in a GeoPackage and one in PostGIS. Each has a local topic in the folder
+    /// `data`.
     pub fn local() -> Vec<Self> {
         Self::both(|_| Some(Site::local_in("data")))
     }
 
-    /// Returns the copies of [`Self::local`] and, with the feature `servers`, those with Kafka topics.
-    #[cfg_attr(not(feature = "servers"), expect(unused_variables, unused_mut))]
+    /// Returns the copies of [`Self::local`] and those with Kafka topics.
     pub fn local_and_kafka(topic: &str) -> Vec<Self> {
         let mut copies = Self::local();
-        #[cfg(feature = "servers")]
         copies.extend(Self::kafka(topic));
         copies
     }
 
     /// Returns the same with Kafka topics whose names begin with `topic`.
-    #[cfg(feature = "servers")]
     pub fn kafka(topic: &str) -> Vec<Self> {
         Self::both(|sink| Site::kafka(&format!("{topic}-{sink}")))
     }
@@ -44,7 +40,6 @@ impl SiteCopy {
     fn both(site: impl Fn(&str) -> Option<Site>) -> Vec<Self> {
         let copies = [
             site("gpkg").map(Self::gpkg),
-            #[cfg(feature = "servers")]
             site("postgis").and_then(Self::postgis),
         ];
         copies.into_iter().flatten().collect()
@@ -56,7 +51,6 @@ impl SiteCopy {
     }
 
     /// Returns `None` without PostgreSQL.
-    #[cfg(feature = "servers")]
     pub fn postgis(site: Site) -> Option<Self> {
         let postgres = require("postgres", Postgres::shared())?;
         let database = Some((postgres, postgres.create_database_with_postgis().unwrap()));
@@ -200,7 +194,6 @@ pub struct Chain {
 
 impl Chain {
     /// Returns `None` without Kafka.
-    #[cfg(feature = "servers")]
     pub fn new(topic: &str) -> Option<Self> {
         let (input, name) = (Site::kafka(topic)?, format!("{topic}-out"));
         let mut output = Site::kafka(&name)?;
@@ -210,7 +203,6 @@ impl Chain {
     }
 
     /// Runs the sink, and checks that a copy of all of its output has a release.
-    #[cfg(feature = "servers")]
     pub async fn assert_passes_on(&self, release: &Release) {
         let (input, output) = (&self.input.data, &self.output);
         let mut options = OutputOptions::default();

@@ -2,9 +2,7 @@
 
 pub(crate) mod copy;
 pub(crate) mod directory;
-#[cfg(feature = "servers")]
 pub(crate) mod effects;
-#[cfg(feature = "servers")]
 pub(crate) mod flow;
 pub(crate) mod records;
 pub(crate) mod release;
@@ -26,7 +24,6 @@ use geoclaim_common::{
     store::{self, Store},
     stream::{MemorySource, MemoryTopic, OutgoingRecord},
 };
-#[cfg(feature = "servers")]
 use geoclaim_common::{
     kafka::{GroupReader, KafkaSettings, KafkaTopic, KafkaWriter, facts_of_existing},
     stream::GroupProgress,
@@ -38,7 +35,6 @@ use geoclaim_consumer::{
 use geoclaim_producer::{
     IdRule, PublishReport, PublishSettings, Publisher, RunHistory, Source, identity::is_named,
 };
-#[cfg(feature = "servers")]
 use geoclaim_tests::components::{
     Azurite, FakeGcs,
     azurite::{ACCOUNT, KEY},
@@ -67,7 +63,6 @@ impl Clock for FixedClock {
 
 /// Returns a page of the manual. `tests/compatibility/check-manual.py` names a copy that has the
 /// code of the latest release.
-#[cfg(feature = "servers")]
 pub fn manual_page(name: &str) -> String {
     let root = match std::env::var_os("TEST_MANUAL") {
         Some(copy) => PathBuf::from(copy),
@@ -111,14 +106,12 @@ pub async fn history_of(store: &Store, settings: &PublishSettings) -> RunHistory
 }
 
 /// Opens a writer for a topic that exists, with the limits that the broker reports.
-#[cfg(feature = "servers")]
 pub fn writer_of(topic: &KafkaTopic) -> KafkaWriter {
     let facts = facts_of_existing(topic.kafka(), topic.name()).unwrap();
     topic.writer_with(&facts).unwrap()
 }
 
 /// Returns how many records of a topic a group has not read.
-#[cfg(feature = "servers")]
 pub fn unread_records(kafka: &KafkaSettings, topic: &str, group: &str) -> u64 {
     let reader = GroupReader::open(kafka, topic, group).unwrap();
     GroupProgress::of(reader.positions().unwrap().values()).unread
@@ -290,7 +283,6 @@ pub struct Components {
 impl Components {
     /// Returns both components, or `None` if one is unavailable. `tests/run` prints the reason at
     /// the end.
-    #[cfg(feature = "servers")]
     pub fn get() -> Option<Self> {
         let kafka = require("kafka", Kafka::shared())?;
         let store = require("seaweedfs", SeaweedFs::shared())?;
@@ -320,13 +312,11 @@ impl Components {
 }
 
 /// Returns direct access to the bodies in a bucket, without the key prefix `bodies`.
-#[cfg(feature = "servers")]
 pub fn s3(real: &Components, bucket: &str) -> Store {
     bodies_in(real.store, bucket)
 }
 
 /// Returns direct access to the bodies in a bucket of this store, without the key prefix `bodies`.
-#[cfg(feature = "servers")]
 pub fn bodies_in(store: &SeaweedFs, bucket: &str) -> Store {
     Arc::new(object_store::prefix::PrefixStore::new(
         store.store(bucket),
@@ -335,7 +325,6 @@ pub fn bodies_in(store: &SeaweedFs, bucket: &str) -> Store {
 }
 
 /// Returns a new container of Azurite, or `None` if Azurite is unavailable.
-#[cfg(feature = "servers")]
 pub fn azure(name: &str) -> Option<Store> {
     let container = &format!("{name}-{}", std::process::id());
     let azurite = require("azurite", Azurite::shared())?;
@@ -352,7 +341,6 @@ pub fn azure(name: &str) -> Option<Store> {
 }
 
 /// Returns a new bucket of fake-gcs-server, or `None` if the server is unavailable.
-#[cfg(feature = "servers")]
 pub fn gcs(name: &str) -> Option<Store> {
     let bucket = &format!("{name}-{}", std::process::id());
     let server = require("fake-gcs-server", FakeGcs::shared())?;
@@ -429,7 +417,6 @@ pub struct TopicAndBucket {
 
 /// Starts a broker that its clients reach only through a proxy. Returns both, and the address of
 /// the proxy.
-#[cfg(feature = "servers")]
 pub fn kafka_behind_a_proxy() -> Option<(Kafka, Proxy, String)> {
     let port = ports::free(1).unwrap()[0];
     let address = format!("127.0.0.1:{port}");

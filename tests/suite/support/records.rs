@@ -9,7 +9,6 @@ use std::{
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use geoclaim_common::stream::{OutgoingRecord, StoredRecord};
-#[cfg(feature = "servers")]
 use rdkafka::{
     ClientConfig,
     producer::{BaseProducer, BaseRecord, Producer as _},
@@ -66,7 +65,6 @@ impl Site {
             records.push(record);
             ControlFlow::Continue(())
         };
-        #[cfg(feature = "servers")]
         if let Some(kafka) = self.data.place().kafka() {
             geoclaim_common::kafka::read_topic(kafka, self.data.topic_name(), keep).unwrap();
             records.sort_by_key(|record| record.timestamp);
@@ -112,7 +110,6 @@ impl Site {
     pub fn append_at(&self, time: DateTime<Utc>, envelopes: impl IntoIterator<Item = Value>) {
         let dated = |envelope| key_and_value(&occurred_at(envelope, time));
         let (records, time) = (envelopes.into_iter().map(dated), time.timestamp_millis());
-        #[cfg(feature = "servers")]
         if let Some(kafka) = self.data.place().kafka() {
             return self.produce_at(&kafka.brokers, time, records.collect());
         }
@@ -125,7 +122,6 @@ impl Site {
         }
     }
 
-    #[cfg(feature = "servers")]
     fn produce_at(&self, brokers: &str, time: i64, records: Vec<(String, String)>) {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", brokers);

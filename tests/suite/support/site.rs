@@ -10,14 +10,12 @@ use std::{
 
 use futures_executor::block_on;
 use geoclaim::{Connection, ConsumeJob, Consumed, DeleteLimit, PublishJob, Published};
-#[cfg(feature = "servers")]
 use geoclaim_common::kafka::{TopicFacts, topic_extent, topic_facts};
 use geoclaim_common::stream::FileTopic;
 use geoclaim_tests::{
     binary::{self, FinishedRun, RunningProcess},
     components::{Kafka, require},
 };
-#[cfg(feature = "servers")]
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     admin::{AdminClient, AdminOptions, NewPartitions},
@@ -60,19 +58,13 @@ impl Site {
         }
     }
 
-    /// Returns a local site and, with the feature `servers`, one with a Kafka topic.
-    #[cfg_attr(not(feature = "servers"), expect(unused_variables))]
+    /// Returns a local site and one with a Kafka topic.
     pub fn local_and_kafka(topic: &str) -> Vec<Self> {
-        let sites = [
-            Some(Self::local()),
-            #[cfg(feature = "servers")]
-            Self::kafka(topic),
-        ];
+        let sites = [Some(Self::local()), Self::kafka(topic)];
         sites.into_iter().flatten().collect()
     }
 
     /// Returns a site whose Kafka topic does not exist yet; `None` without Kafka.
-    #[cfg(feature = "servers")]
     pub fn kafka(topic: &str) -> Option<Self> {
         let brokers = require("kafka", Kafka::shared())?.bootstrap();
         let folder = tempfile::tempdir().unwrap();
@@ -92,7 +84,6 @@ impl Site {
     }
 
     /// Returns such a site with a new bucket as its store, which only the program can reach.
-    #[cfg(feature = "servers")]
     pub fn with_bucket(real: &Components, topic: &str) -> Self {
         let mut site = Self::kafka(topic).unwrap();
         real.store.create_bucket(topic).unwrap();
@@ -225,14 +216,12 @@ impl Site {
     }
 
     /// Returns the settings of the Kafka topic, if it exists.
-    #[cfg(feature = "servers")]
     pub fn facts(&self) -> Option<TopicFacts> {
         topic_facts(self.data.place().kafka().unwrap(), self.data.topic_name()).unwrap()
     }
 
     /// Returns the offsets that each partition has.
     pub fn extent(&self) -> BTreeMap<i32, Range<i64>> {
-        #[cfg(feature = "servers")]
         if let Some(kafka) = self.data.place().kafka() {
             return topic_extent(kafka, self.data.topic_name()).unwrap().offsets;
         }
@@ -251,14 +240,12 @@ impl Site {
 
     /// Deletes the records before some offsets. A local topic keeps its last record.
     pub fn trim(&self, before: &Offsets) {
-        #[cfg(feature = "servers")]
         if let Some(admin) = self.admin() {
             return self.trim_kafka(&admin, before);
         }
         self.file_topic().trim(before[&0]).unwrap();
     }
 
-    #[cfg(feature = "servers")]
     fn trim_kafka(&self, admin: &AdminClient<DefaultClientContext>, before: &Offsets) {
         let mut list = TopicPartitionList::new();
         for (partition, offset) in before {
@@ -282,7 +269,6 @@ impl Site {
         self.expire();
     }
 
-    #[cfg(feature = "servers")]
     pub fn add_partitions(&self, count: usize) {
         let total = self.extent().len() + count;
         let more = NewPartitions::new(self.data.topic_name(), total);
@@ -294,7 +280,6 @@ impl Site {
     }
 
     pub fn delete_topic(&self) {
-        #[cfg(feature = "servers")]
         if let Some(admin) = self.admin() {
             let deleted =
                 block_on(admin.delete_topics(&[self.data.topic_name()], &AdminOptions::new()));
@@ -307,7 +292,6 @@ impl Site {
     }
 
     /// Deletes the offsets of a group, as Kafka does when it has been idle for long.
-    #[cfg(feature = "servers")]
     pub fn delete_group(&self, group: &str) {
         let admin = self.admin().unwrap();
         wait_until("the group is empty, and deleted", || {
@@ -316,7 +300,6 @@ impl Site {
         });
     }
 
-    #[cfg(feature = "servers")]
     fn admin(&self) -> Option<AdminClient<DefaultClientContext>> {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &self.data.place().kafka()?.brokers);

@@ -3,7 +3,6 @@
 //!
 //! The same holds for the table of a handler. `tests/long/histories` runs more of them.
 
-#[cfg(feature = "servers")]
 mod components;
 mod consuming;
 mod handling;
@@ -167,7 +166,6 @@ async fn a_handler_with_patches_on_a_local_topic_ends_with_the_last_published_st
     assert!(patches > 0 || seeds(12).len() < 12);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_a_kafka_topic_equals_the_last_published_state() {
     if Site::kafka("history").is_none() {

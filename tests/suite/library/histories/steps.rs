@@ -135,7 +135,6 @@ impl History {
             Step::Trim => self.trim(),
             Step::Expire => self.expire().await,
             Step::Recreate => self.recreate().await,
-            #[cfg(feature = "servers")]
             Step::AddPartition if !is_local => self.site.add_partitions(1),
             Step::LoseBodies => self.lose_bodies(),
             Step::DamagePatches => self.damage_patches(),

@@ -145,7 +145,6 @@ async fn the_metadata_of_a_feed_is_checked_and_takes_precedence_over_properties(
     }
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_topic_and_a_named_run_of_a_plain_topic_keep_the_ids() {
     use geoclaim_common::stream::OutgoingRecord;

@@ -139,7 +139,6 @@ async fn features_can_share_an_event_id_in_each_ledger() {
         assert_eq!(copy.count("geoclaim_ledger WHERE event_id = 'second'"), 2);
         assert_eq!(copy.count("features WHERE event_id = 'first'"), 2);
     }
-    #[cfg(feature = "servers")]
     if let Some(chain) = crate::support::copy::Chain::new("named-shared") {
         send_transactions_twice(&chain.input).await;
         chain.assert_passes_on(&source).await;

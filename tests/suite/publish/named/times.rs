@@ -104,7 +104,6 @@ async fn the_missing_body_of_a_fresh_record_is_awaited_although_its_event_is_old
     assert!(gets.count() >= 6);
 }
 
-#[cfg(feature = "servers")]
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_records_and_the_sweep_go_by_the_time_of_publishing() {
     let Some(chain) = crate::support::copy::Chain::new("named-times") else {
