@@ -23,14 +23,19 @@ check:
     tests/checks/map-build
     tests/checks/dependencies
 
-# Run everything that a change must pass; with --release, also what a release must pass; with --slow, only the slowest tests
-ci *ARGS:
-    .ci/run {{ARGS}}
+# Run everything that a change must pass
+ci:
+    .ci/run
+
+# Run the further checks of a release, or the named parts of them
+release-checks *PARTS:
+    .ci/release {{PARTS}}
 
 # Check that the code in the manual of the last release still works
 released-manual:
     tests/run test_released_manual
     tests/compatibility/check-manual.py
+    tests/long/released-manual
 
 # Count the instructions of scanning and discarding, and compare them with their record
 instruction-counts:

@@ -22,7 +22,26 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/prepare
         with: { cache: tests }
-      - run: .ci/run ${{ inputs.release && '--release' || '' }}
+      - run: .ci/run
+      - if: always()
+        uses: actions/upload-artifact@v6
+        with: { name: test-times, path: target/test-times }
+
+  release:
+    if: inputs.release
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [full-sizes, long-tests, builds, windows]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container: { image: "rust:bookworm", options: --init --shm-size 2g }
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/prepare
+        with: { cache: tests }
+      - run: .ci/release ${{ matrix.part }}
 
   features:
     runs-on: ubuntu-24.04

@@ -14,11 +14,11 @@ jobs:
       fail-fast: false
       matrix:
         script:
-          - .ci/run --slow
           - tests/long/brokers
           - tests/long/crash-matrix
           - tests/long/epsg-codes check
           - tests/long/filter-cases
+          - tests/long/full-sizes
           - tests/long/fuzz-run
           - tests/long/histories 120
           - tests/long/input-tables
@@ -28,7 +28,6 @@ jobs:
           - tests/long/soak
           - tests/long/sweep-soak
           - tests/checks/platforms
-          - tests/run --quick --locked
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container: { image: "rust:bookworm", options: --init --shm-size 2g }

@@ -1,92 +1,88 @@
-"""Finds or starts what a case needs, at its first use."""
+"""Finds or starts what the marks of a case ask for.
 
+| Mark            | Gives                                                                        |
+| --------------- | ---------------------------------------------------------------------------- |
+| `postgis`       | TEST_POSTGRES, the URL of a database                                         |
+| `s3`            | that, TEST_BUCKET, its URL in TEST_STORE, and AWS_ENDPOINT with other AWS_*  |
+| `kafka`         | these, and TEST_BROKERS                                                      |
+| `countries`     | TEST_COUNTRIES, the path of the 250 countries                                |
+| `program(NAME)` | nothing; the case runs that program                                          |
+| `nginx`         | nothing; the case starts nginx itself                                        |
+| `newest_gdal`   | the GDAL of conda-forge first in PATH, unless GEOCLAIM_TEST_GDAL is `system` |
+
+Each mark of INSTALLED gives its variable.
+"""
+
+import contextlib
+import functools
 import os
 import shutil
 import socket
-from functools import cache
-from pathlib import Path
+from collections.abc import Iterator
+
+from . import CACHE
+
+SHARED = {
+    "postgis": ["database"],
+    "s3": ["database", "bucket"],
+    "kafka": ["database", "bucket", "kafka"],
+    "countries": ["countries"],
+}
+# The variable, its path in the cache, and the programs that it needs.
+INSTALLED = {
+    "debezium": ("TEST_DEBEZIUM", "debezium", ["javac"]),
+    "duckdb": ("TEST_DUCKDB", "duckdb/bin/duckdb", []),
+    "express": ("TEST_EXPRESS", "express-5.3.0/node_modules", ["node"]),
+    "pooler": ("TEST_PGBOUNCER", "pgbouncer/pgbouncer", []),
+    "prometheus": ("TEST_PROMETHEUS", "prometheus/usr/bin/prometheus", []),
+}
+MARKS = [*SHARED, *INSTALLED, "program", "nginx", "newest_gdal"]
 
 
 class UnavailableError(Exception):
     """A component is missing. The message is `NAME: reason`."""
 
 
-def cache_folder() -> Path:
-    """Returns the folder into which `tests/setup` installs."""
-    return Path(os.environ["GEOCLAIM_CACHE"])
+def variables_for(mark: str, *programs: str) -> dict[str, str]:
+    """Returns the environment variables of a mark, and starts its servers."""
+    if mark in SHARED:
+        return {name: value for component in SHARED[mark] for name, value in variables_of(component).items()}
+    if mark in INSTALLED:
+        variable, path, needed = INSTALLED[mark]
+        require(*needed)
+        return {variable: installed(path)}
+    if mark != "newest_gdal":
+        require(*programs or [mark])
+    elif os.environ.get("GEOCLAIM_TEST_GDAL") != "system":
+        return {"PATH": f"{installed('gdal/bin')}:{os.environ['PATH']}"}
+    return {}
 
 
-def note_unavailable(reason: str) -> None:
-    """Adds a line to what `tests/run` lists at its end."""
-    with open(os.environ["GEOCLAIM_UNAVAILABLE_LOG"], "a") as log:
-        log.write(f"{reason}\n")
+def installed(path: str) -> str:
+    if not (CACHE / path).exists():
+        raise UnavailableError(f"{path}: it is not in {CACHE}; run tests/setup")
+    return str(CACHE / path)
 
 
-def require_program(name: str) -> None:
-    if not shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin"):
-        raise UnavailableError(f"{name}: the program is not installed; run tests/setup as root")
+def require(*programs: str) -> None:
+    for name in programs:
+        if not shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin"):
+            raise UnavailableError(f"{name}: the program is not installed; run tests/setup as root")
 
 
-def with_duckdb() -> dict[str, str]:
-    """Returns TEST_DUCKDB, a DuckDB that can read from a web server."""
-    program = cache_folder() / "duckdb/bin/duckdb"
-    if not program.exists():
-        raise UnavailableError(f"duckdb: {program} does not exist; install micromamba, and run tests/setup")
-    return {"TEST_DUCKDB": str(program)}
-
-
-def with_express() -> dict[str, str]:
-    """Returns TEST_EXPRESS, the folder of Node's modules that has Express."""
-    require_program("node")
-    modules = cache_folder() / "express-5.3.0/node_modules"
-    if not modules.exists():
-        raise UnavailableError(f"express: {modules} does not exist; run tests/setup")
-    return {"TEST_EXPRESS": str(modules)}
-
-
-def with_prometheus() -> dict[str, str]:
-    """Returns TEST_PROMETHEUS, the program of that server."""
-    program = cache_folder() / "prometheus/usr/bin/prometheus"
-    if not program.exists():
-        raise UnavailableError(f"prometheus: {program} does not exist; run tests/setup")
-    return {"TEST_PROMETHEUS": str(program)}
-
-
-def with_pooler() -> dict[str, str]:
-    """Returns TEST_PGBOUNCER, the program of a PgBouncer that keeps prepared statements."""
-    program = cache_folder() / "pgbouncer/pgbouncer"
-    if not program.exists():
-        raise UnavailableError(f"pooler: {program} does not exist; run tests/setup")
-    return {"TEST_PGBOUNCER": str(program)}
-
-
-def with_debezium() -> dict[str, str]:
-    """Returns TEST_DEBEZIUM, the folder with the jars of the connector."""
-    require_program("javac")
-    jars = cache_folder() / "debezium"
-    if not jars.exists():
-        raise UnavailableError(f"debezium: {jars} does not exist; run tests/setup")
-    return {"TEST_DEBEZIUM": str(jars)}
-
-
-def with_newest_gdal() -> dict[str, str]:
-    """Returns a `PATH` that begins with the GDAL of conda-forge. Without it, that of the system stands in."""
-    programs = cache_folder() / "gdal/bin"
-    if not (programs / "ogr2ogr").exists():
-        note_unavailable(f"newest GDAL: {programs} has no ogr2ogr; install micromamba, and run tests/setup")
-        require_program("ogr2ogr")
-    return {"PATH": f"{programs}:{os.environ['PATH']}"}
-
-
-@cache
-def variables_of(component: str) -> dict[str, str]:
-    """Returns the environment variables of a shared component. `tests/src/components/shared.rs` describes the request."""
-    if "TEST_SERVERS_PORT" not in os.environ:
-        raise UnavailableError(f"{component}: TEST_SERVERS_PORT is not set; run the case with tests/run")
+@contextlib.contextmanager
+def lease(request: str = "lease") -> Iterator[dict[str, str]]:
+    """Yields the variables of a shared component. `tests/src/components/shared.rs` describes the requests and the lease."""
     with socket.create_connection(("127.0.0.1", int(os.environ["TEST_SERVERS_PORT"]))) as connection:
-        connection.sendall(f"{component}\n".encode())
+        connection.sendall(f"{request}\n".encode())
         with connection.makefile() as answer:
             lines = answer.read().splitlines()
-    if lines[-1:] != ["ready"]:
-        raise UnavailableError(f"{component}: {' | '.join(lines)}")
-    return dict(line.split("=", 1) for line in lines[:-1])
+        if lines[-1:] != ["ready"]:
+            raise UnavailableError(f"{request}: {' | '.join(lines)}")
+        yield dict(line.split("=", 1) for line in lines[:-1])
+
+
+@functools.cache
+def variables_of(component: str) -> dict[str, str]:
+    with lease(component) as variables:
+        return variables

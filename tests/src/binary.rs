@@ -15,8 +15,11 @@ use serde_json::Value;
 
 use crate::components::{self, process::is_release};
 
-/// Maximum duration of one run.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// Returns the time limit of one run or wait: ten minutes, unless `tests/run` has set another.
+fn time_limit() -> Duration {
+    let seconds = std::env::var("GEOCLAIM_TEST_PATIENCE");
+    Duration::from_secs(seconds.map_or(600, |text| text.parse().expect("seconds")))
+}
 
 /// Returns the path of the program `geoclaim`.
 ///
@@ -36,8 +39,8 @@ pub fn dies_at() -> &'static Path {
 
 /// Returns the path of an example, or of the program.
 ///
-/// `cargo test` does not build the programs of other packages, so the first call with a name asks
-/// Cargo for that one. If `tests/run` has built it, that compiles nothing.
+/// `tests/run` lists what it has built in `TEST_PROGRAMS`. For another name, the first call asks
+/// Cargo, which does not build the programs of other packages for a test.
 ///
 /// # Panics
 /// If the build fails.
@@ -46,7 +49,11 @@ pub fn example(name: &str) -> &'static Path {
     static BUILT: Mutex<BTreeMap<String, &OnceLock<PathBuf>>> = Mutex::new(BTreeMap::new());
     let new_cell = || &*Box::leak(Box::default());
     let cell = *BUILT.lock().entry(name.to_owned()).or_insert_with(new_cell);
-    cell.get_or_init(|| build(name))
+    cell.get_or_init(|| already_built(name).unwrap_or_else(|| build(name)))
+}
+
+fn already_built(name: &str) -> Option<PathBuf> {
+    std::env::split_paths(&std::env::var_os("TEST_PROGRAMS")?).find(|path| path.ends_with(name))
 }
 
 fn build(name: &str) -> PathBuf {
@@ -79,12 +86,9 @@ fn build(name: &str) -> PathBuf {
 
 /// Removes variables that only test programs have. They would make Cargo build some dependencies
 /// again.
-pub fn without_test_variables(command: &mut Command) {
-    let is_of_test = |name: &str| {
-        name == "RUSTC_BOOTSTRAP"
-            || name.starts_with("CARGO_PKG_")
-            || name.starts_with("CARGO_MANIFEST_")
-    };
+fn without_test_variables(command: &mut Command) {
+    let is_of_test =
+        |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars().filter(|(name, _)| is_of_test(name)) {
         command.env_remove(name);
     }
@@ -222,7 +226,7 @@ pub fn start_program(
 /// Runs the binary in a temporary folder with `input` as standard input, and waits for its end.
 ///
 /// # Panics
-/// If the binary does not start, or runs for more than ten minutes.
+/// If the binary does not start, or exceeds the time limit.
 pub fn run(args: &[&str], env: &[(String, String)], input: &[u8]) -> FinishedRun {
     run_in(args, env, input, None)
 }
@@ -230,7 +234,7 @@ pub fn run(args: &[&str], env: &[(String, String)], input: &[u8]) -> FinishedRun
 /// As [`run`], in `folder`.
 ///
 /// # Panics
-/// If the binary does not start, or runs for more than ten minutes.
+/// If the binary does not start, or exceeds the time limit.
 pub fn run_in(
     args: &[&str],
     env: &[(String, String)],
@@ -288,11 +292,11 @@ impl RunningProcess {
     /// Waits until `holds` returns `true`, while the process works.
     ///
     /// # Panics
-    /// After ten minutes, with `what` and the standard error of the process.
+    /// At the time limit, with `what` and the standard error of the process.
     pub fn wait_until(&self, what: &str, mut holds: impl FnMut() -> bool) {
         let since = Instant::now();
         while !holds() {
-            let is_in_time = since.elapsed() < PATIENCE;
+            let is_in_time = since.elapsed() < time_limit();
             assert!(is_in_time, "{what}\n{}", self.stderr());
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -306,9 +310,9 @@ impl RunningProcess {
     /// Waits for the end of the process and samples its memory and CPU time.
     ///
     /// # Panics
-    /// If the process runs for more than ten minutes.
+    /// If the process exceeds the time limit.
     pub fn wait(&mut self) -> FinishedRun {
-        self.wait_for(PATIENCE)
+        self.wait_for(time_limit())
     }
 
     /// Waits like [`Self::wait`], but panics only after `patience`.

@@ -1,4 +1,4 @@
-"""GeoPackages, and the formats that GDAL reads. `.ci/run --release` repeats these tests with the GDAL of Debian."""
+"""GeoPackages, and the formats that GDAL reads. `.ci/release` repeats these tests with the GDAL of Debian."""
 
 import json
 import shutil

@@ -98,7 +98,8 @@ class GeoPackage:
 @functools.cache
 def template():
     """Returns the name of a database with the extension. Copying it is ten times as fast as creating the extension."""
-    database = PostGis()
+    # With this prefix, the shared server does not drop the database when its first case has ended.
+    database = PostGis(prefix="kept")
     database.execute("CREATE EXTENSION postgis")
     return database.url.rsplit("/", 1)[1]
 
@@ -106,9 +107,9 @@ def template():
 class PostGis:
     """A new database on the server of TEST_POSTGRES."""
 
-    def __init__(self, has_extension=False):
+    def __init__(self, has_extension=False, prefix="releases"):
         self.url = os.environ["TEST_POSTGRES"]
-        name = f"releases_{uuid.uuid4().hex}"
+        name = f"{prefix}_{uuid.uuid4().hex}"
         options = f"TEMPLATE {template()} STRATEGY FILE_COPY" if has_extension else ""
         self.execute(f"CREATE DATABASE {name} {options}")
         self.url = f"{self.url.rsplit('/', 1)[0]}/{name}"

@@ -1,4 +1,4 @@
-"""Plugin of pytest with the fixtures of `datasets`, `streams` and `docs`. `tests/runner/plugin.py` explains the marks."""
+"""Plugin of pytest with the fixtures of `datasets`, `streams` and `docs`. `tests/runner/components.py` explains the marks."""
 
 import pytest
 

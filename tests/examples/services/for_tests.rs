@@ -2,17 +2,24 @@
 //! describes. The request `empty` deletes what an earlier run has left.
 
 use std::{
+    collections::BTreeSet,
     error::Error,
     io::{self, BufRead as _, BufReader, Write as _},
-    net::{TcpListener, TcpStream},
+    net::{Shutdown, TcpListener, TcpStream},
     sync::{
         Arc, Mutex,
         atomic::{AtomicU32, Ordering},
     },
     thread,
+    time::Duration,
 };
 
-use crate::{Kafka, Postgres, SeaweedFs, Unavailable, datasets};
+use crate::{
+    Kafka, Postgres, SeaweedFs, Unavailable, datasets,
+    leftovers::{Addresses, Leftovers},
+};
+
+const CLEANING_INTERVAL: Duration = Duration::from_secs(5);
 
 type ServerVariables = Result<Vec<(String, String)>, Box<dyn Error>>;
 
@@ -21,7 +28,10 @@ pub(crate) struct TestServers {
     kafka: OnDemand<Kafka>,
     store: OnDemand<SeaweedFs>,
     postgres: OnDemand<Postgres>,
-    buckets: AtomicU32,
+    /// Numbers the leases, the databases and the buckets.
+    numbers: AtomicU32,
+    leases: Mutex<BTreeSet<u32>>,
+    leftovers: Mutex<Option<Leftovers>>,
 }
 
 impl TestServers {
@@ -33,13 +43,22 @@ impl TestServers {
             kafka: OnDemand::new(Kafka::start_shared),
             store: OnDemand::new(SeaweedFs::start),
             postgres: OnDemand::new(Postgres::start_shared),
-            buckets: AtomicU32::new(0),
+            numbers: AtomicU32::new(0),
+            leases: Mutex::default(),
+            leftovers: Mutex::default(),
         });
         let listening = Arc::clone(&servers);
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let servers = Arc::clone(&listening);
                 thread::spawn(move || servers.answer(client));
+            }
+        });
+        let cleaning = Arc::clone(&servers);
+        thread::spawn(move || {
+            loop {
+                thread::sleep(CLEANING_INTERVAL);
+                cleaning.delete_leftovers();
             }
         });
         Ok(servers)
@@ -51,34 +70,68 @@ impl TestServers {
         self.postgres.stop();
     }
 
-    fn answer(&self, mut client: TcpStream) -> io::Result<()> {
+    fn next_number(&self) -> u32 {
+        self.numbers.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn delete_leftovers(&self) {
+        let leases = || self.leases.lock().unwrap().clone();
+        let mut leftovers = self.leftovers.lock().unwrap();
+        if let Some(unused) = leftovers.take_if(|listed| !listed.is_in_use(&leases())) {
+            unused.delete();
+        }
+        if leftovers.is_none() {
+            let addresses = Addresses {
+                broker: self.kafka.if_started(Kafka::own_bootstrap).flatten(),
+                postgres: self.postgres.if_started(|server| server.url("postgres")),
+            };
+            *leftovers = Leftovers::list(addresses, leases).ok();
+        }
+    }
+
+    /// Holds the client's lease until it closes the connection.
+    fn answer(&self, client: TcpStream) {
+        let lease = self.next_number();
+        self.leases.lock().unwrap().insert(lease);
+        if self.write_answer(&client).is_ok() {
+            let _ = io::copy(&mut &client, &mut io::sink());
+        }
+        self.leases.lock().unwrap().remove(&lease);
+    }
+
+    fn write_answer(&self, mut client: &TcpStream) -> io::Result<()> {
         let mut request = String::new();
-        BufReader::new(&client).read_line(&mut request)?;
+        BufReader::new(client).read_line(&mut request)?;
         match self.handle(request.trim()) {
             Ok(variables) => {
                 for (name, value) in variables {
                     writeln!(client, "{name}={value}")?;
                 }
-                writeln!(client, "ready")
+                writeln!(client, "ready")?;
             }
-            Err(reason) => writeln!(client, "{reason}"),
+            Err(reason) => writeln!(client, "{reason}")?,
         }
+        client.shutdown(Shutdown::Write)
     }
 
-    /// Each client gets a database and a bucket of its own.
+    /// A database and a bucket are new, and serve a worker of pytest for all its cases.
     fn handle(&self, request: &str) -> ServerVariables {
         match request {
+            "lease" => Ok(Vec::new()),
             "kafka" => self
                 .kafka
                 .with(|kafka| Ok(vec![variable("TEST_BROKERS", kafka.bootstrap())])),
-            "postgres" => self.postgres.with(|postgres| {
-                Ok(vec![
-                    variable("TEST_POSTGRES", postgres.url(&postgres.create_database()?)),
-                    variable("TEST_POSTGRES_PORT", postgres.port()),
-                ])
+            "postgres" => self
+                .postgres
+                .with(|postgres| Ok(vec![variable("TEST_POSTGRES_PORT", postgres.port())])),
+            "database" => self.postgres.with(|postgres| {
+                let name = format!("kept_{}", self.next_number());
+                postgres.query("postgres", &format!("CREATE DATABASE {name}"))?;
+                Ok(vec![variable("TEST_POSTGRES", postgres.url(&name))])
             }),
-            "seaweedfs" => self.store.with(|store| {
-                let bucket = format!("cases-{}", self.buckets.fetch_add(1, Ordering::Relaxed));
+            "seaweedfs" => self.store.with(|store| Ok(store.env())),
+            "bucket" => self.store.with(|store| {
+                let bucket = format!("cases-{}", self.next_number());
                 store.create_bucket(&bucket)?;
                 let mut variables = store.env();
                 variables.push(variable("TEST_STORE", format!("s3://{bucket}")));
@@ -90,6 +143,9 @@ impl TestServers {
                 Ok(vec![variable("TEST_COUNTRIES", path.display())])
             }
             "empty" => {
+                // The next tests may use the listed names again.
+                let mut leftovers = self.leftovers.lock().unwrap();
+                *leftovers = None;
                 self.kafka.empty_or_stop(Kafka::empty);
                 self.store.empty_or_stop(SeaweedFs::empty);
                 self.postgres.empty_or_stop(Postgres::empty);
@@ -120,6 +176,11 @@ impl<T> OnDemand<T> {
         let mut started = self.started.lock().unwrap();
         let server = started.get_or_insert_with(self.start);
         describe(server.as_ref().map_err(Clone::clone)?)
+    }
+
+    fn if_started<R>(&self, read: impl FnOnce(&T) -> R) -> Option<R> {
+        let started = self.started.lock().unwrap();
+        started.as_ref()?.as_ref().ok().map(read)
     }
 
     /// Stops a server that cannot be emptied, so that its next use starts a new one.

@@ -31,6 +31,7 @@ mod for_tests;
 mod http;
 #[path = "../../src/components/kafka.rs"]
 mod kafka;
+mod leftovers;
 #[path = "../../src/components/minio.rs"]
 mod minio;
 #[path = "../../src/components/ports.rs"]

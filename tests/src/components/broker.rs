@@ -8,7 +8,7 @@ use std::process::Command;
 use super::ports;
 
 /// Id of the cluster: sixteen bytes in base64url, Kafka's format.
-pub(super) const CLUSTER_ID: &str = "Z2VvY2xhaW0tdGVzdHMtMQ";
+const CLUSTER_ID: &str = "Z2VvY2xhaW0tdGVzdHMtMQ";
 
 /// JVM options for a fast start and little memory. They also keep all files in the broker's folder.
 const JVM: [&str; 6] = [
@@ -55,7 +55,7 @@ metadata.max.idle.interval.ms=0
 ";
 
 const LOGGING: &str = "\
-rootLogger.level=info
+rootLogger.level=warn
 rootLogger.appenderRef.out.ref=out
 appender.out.type=Console
 appender.out.name=out
@@ -80,8 +80,7 @@ pub(super) struct BrokerPlace {
     id: usize,
     client_port: u16,
     controller_port: u16,
-    /// `None` for a broker without others.
-    voters: Option<String>,
+    voters: String,
     /// Listeners beside the one without security.
     pub(super) more: Vec<Listener>,
 }
@@ -98,7 +97,7 @@ impl BrokerPlace {
             id,
             client_port: pair[0],
             controller_port: pair[1],
-            voters: (count > 1).then(|| voters.join(",")),
+            voters: voters.join(","),
             more: Vec::new(),
         };
         Ok(pairs().map(place).collect())
@@ -107,10 +106,6 @@ impl BrokerPlace {
     /// Returns the address for clients.
     pub(super) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.client_port)
-    }
-
-    pub(super) fn is_alone(&self) -> bool {
-        self.voters.is_none()
     }
 }
 
@@ -138,16 +133,24 @@ pub(super) fn write_settings(
     text += &format!("listeners={listeners},CONTROLLER://127.0.0.1:{controller}\n");
     text += &format!("advertised.listeners={listeners}\n");
     text += &format!("listener.security.protocol.map={protocols}\n");
-    text += &match &place.voters {
-        Some(voters) => format!("controller.quorum.voters={voters}\n"),
-        None => format!("controller.quorum.bootstrap.servers=127.0.0.1:{controller}\n"),
-    };
+    text += &format!("controller.quorum.voters={}\n", place.voters);
     text += &format!("log.dirs={}\n", folder.join("data").display());
     for (key, value) in settings {
         text += &format!("{key}={value}\n"); // the last line of a key takes effect
     }
     fs::write(folder.join("server.properties"), text)?;
     fs::write(folder.join("log4j2.properties"), LOGGING)
+}
+
+/// Writes what Kafka's tool for formatting would, which takes half as long as the broker's start.
+/// `tests/setup` has left the tool's first metadata, with the features of this version, in `jars`.
+pub(super) fn format_storage(folder: &Path, place: &BrokerPlace, jars: &Path) -> io::Result<()> {
+    let metadata = folder.join("data/__cluster_metadata-0");
+    fs::create_dir_all(&metadata)?;
+    let checkpoint = metadata.join("00000000000000000000-0000000000.checkpoint");
+    fs::copy(jars.join("first.checkpoint"), checkpoint)?;
+    let identity = format!("version=1\ncluster.id={CLUSTER_ID}\nnode.id={}\n", place.id);
+    fs::write(folder.join("data/meta.properties"), identity)
 }
 
 /// Returns a Java command with the jars on its class path. The caller adds the class to run.

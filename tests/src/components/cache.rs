@@ -2,7 +2,7 @@
 //!
 //! `tests/setup` uses the same layout:
 //!
-//! - `kafka-VERSION/*.jar`
+//! - `kafka-VERSION/*.jar`, and `first.checkpoint` beside them
 //! - `debezium/*.jar`, `large-messages/*.jar`
 //! - `azurite-VERSION/`, `playwright-core-VERSION/`, `axe-core-VERSION/`
 //! - `venv/`: a Python environment with SeaweedFS, fake-gcs-server and maturin

@@ -15,8 +15,8 @@ impl Folder {
         Self::create_in(&env::temp_dir(), component)
     }
 
-    /// Creates the folder in memory, if `tests/run` has found room there. For a server that cannot
-    /// be told to skip `fsync`, which takes most of a second while other tests write to the disk.
+    /// Creates the folder in memory, if `tests/run` has found room there. On a disk, a write of a
+    /// server can take most of a second while other tests fill the queue.
     pub(super) fn create_in_memory(component: &str) -> io::Result<Self> {
         let parent = env::var_os("TEST_MEMORY_FOLDER").map_or_else(env::temp_dir, PathBuf::from);
         Self::create_in(&parent, component)

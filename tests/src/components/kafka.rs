@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::broker::{
-    BrokerPlace, CLUSTER_ID, Listener, QUICK_RETURN, java_command, write_settings,
+    BrokerPlace, Listener, QUICK_RETURN, format_storage, java_command, write_settings,
 };
 use super::folder::Folder;
 use super::process::Signal;
@@ -130,6 +130,8 @@ impl Kafka {
         let bootstrap = place.address();
         write_settings(path, place, settings)
             .map_err(|error| Unavailable::because("kafka: cannot write its settings", &error))?;
+        format_storage(path, place, &jars)
+            .map_err(|error| Unavailable::because("kafka: cannot format its storage", &error))?;
 
         let log = path.join("server.log");
         let mut command = java_command(&java, &jars, path);
@@ -145,18 +147,6 @@ impl Kafka {
             .arg(path.join("server.properties"));
         let mut service = Service::new("kafka", command, log, vec![path.to_owned()]);
 
-        let mut format = java_command(&java, &jars, path);
-        format.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID]);
-        if place.is_alone() {
-            format.arg("--standalone");
-        }
-        service.run_once(format.arg("-c").arg(path.join("server.properties")))?;
-        if !path.join("data/meta.properties").exists() {
-            let log = service.log_tail();
-            return Err(Unavailable(format!(
-                "kafka: cannot format its storage: {log}"
-            )));
-        }
         service.start(|| wire::answers(&bootstrap))?;
         Ok(Self {
             own: Some((service, folder)),
@@ -201,6 +191,11 @@ impl Kafka {
     /// Returns `127.0.0.1:PORT`, the same across restarts.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
+    }
+
+    /// Returns that address if this process has started the broker, and so owns its topics.
+    pub fn own_bootstrap(&self) -> Option<String> {
+        self.own.as_ref().map(|_| self.bootstrap.clone())
     }
 
     /// Returns the broker's log file, which continues across restarts.
@@ -262,8 +257,9 @@ impl Kafka {
     /// If another process has started the broker, or if a group still has members.
     pub fn empty(&self) -> io::Result<()> {
         self.own.as_ref().ok_or(io::Error::other(NOT_OWN))?;
-        wire::delete_groups(&self.bootstrap)?;
-        wire::delete_topics(&self.bootstrap)?;
+        wire::delete_groups(&self.bootstrap, &wire::groups(&self.bootstrap)?)?;
+        let topics = Vec::from_iter(wire::topics(&self.bootstrap, None)?.into_keys());
+        wire::delete_topics(&self.bootstrap, &topics)?;
         let deadline = Instant::now() + Duration::from_secs(10);
         while !wire::topics(&self.bootstrap, None)?.is_empty() {
             if Instant::now() > deadline {

@@ -38,7 +38,6 @@ pub mod secure_kafka;
 mod service;
 mod shared;
 mod unavailable;
-mod while_used;
 mod wire;
 
 use std::env;
@@ -58,7 +57,6 @@ pub use prometheus::Prometheus;
 pub use seaweedfs::SeaweedFs;
 pub use secure_kafka::SecureKafka;
 pub use unavailable::Unavailable;
-pub use while_used::WhileUsed;
 
 /// Environment variable that makes a test fail if a component is missing. Set it to `1`.
 pub const REQUIRE_VARIABLE: &str = "GEOCLAIM_REQUIRE_COMPONENTS";
@@ -77,8 +75,8 @@ pub fn install_crypto() {
 /// Returns a component, or reports why it is unavailable and returns `None`. The test then ends
 /// early.
 ///
-/// The reason goes to standard error, which the test runner does not capture. It also goes as one
-/// line `NAME: reason` to the file in [`LOG_VARIABLE`]. `tests/run` prints that file at its end.
+/// The reason goes to standard error, and as one line
+/// `NAME: reason` to the file in [`LOG_VARIABLE`]. `tests/run` prints that file at its end.
 ///
 /// # Panics
 ///

@@ -31,6 +31,9 @@ use super::{
 /// User that runs the cluster if the tests run as root.
 const OWNER: &str = "postgres";
 
+/// Database with the extension PostGIS, of which tests get copies.
+const TEMPLATE: &str = "template_postgis";
+
 /// Settings for a small cluster. Durability keeps its defaults, because tests stop the server
 /// during writes.
 const SETTINGS: &str = "
@@ -95,7 +98,7 @@ impl Postgres {
                     Some(port) => Ok(Self {
                         own: None,
                         port: port.parse().expect("a port"),
-                        has_template: Mutex::new(false),
+                        has_template: Mutex::new(true),
                     }),
                     None if super::process::is_release() => Self::start(),
                     None => Self::start_shared(),
@@ -106,7 +109,10 @@ impl Postgres {
     }
 
     pub(super) fn start_shared() -> Result<Self, Unavailable> {
-        start_on_free_ports(|| Self::try_start(&[], SHARED_SETTINGS))
+        let cluster = start_on_free_ports(|| Self::try_start(&[], SHARED_SETTINGS))?;
+        let created = cluster.create_template();
+        created.map_err(|error| Unavailable::because("postgres: no template", &error))?;
+        Ok(cluster)
     }
 
     /// Starts a separate cluster, which the test may stop.
@@ -146,7 +152,8 @@ impl Postgres {
             let step = format!("postgres: {step}");
             move |error: io::Error| Unavailable::because(&step, &error)
         };
-        let folder = Folder::create("postgres").map_err(because("cannot create a folder"))?;
+        let folder =
+            Folder::create_in_memory("postgres").map_err(because("cannot create a folder"))?;
         let port = ports::free(1).map_err(because("cannot find a port"))?[0];
         let path = folder.path();
         let data = folder.path().join("data");
@@ -207,18 +214,21 @@ impl Postgres {
     /// # Errors
     /// If the cluster refuses.
     pub fn create_database_with_postgis(&self) -> io::Result<String> {
+        self.create_template()?;
+        self.create_database_with(&format!("TEMPLATE {TEMPLATE} STRATEGY FILE_COPY"))
+    }
+
+    fn create_template(&self) -> io::Result<()> {
         let mut has_template = self
             .has_template
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let template = format!("template_postgis_{}", std::process::id());
         if !*has_template {
-            self.query("postgres", &format!("CREATE DATABASE {template}"))?;
-            self.query(&template, "CREATE EXTENSION postgis")?;
+            self.query("postgres", &format!("CREATE DATABASE {TEMPLATE}"))?;
+            self.query(TEMPLATE, "CREATE EXTENSION postgis")?;
             *has_template = true;
         }
-        drop(has_template);
-        self.create_database_with(&format!("TEMPLATE {template} STRATEGY FILE_COPY"))
+        Ok(())
     }
 
     fn create_database_with(&self, options: &str) -> io::Result<String> {
@@ -247,14 +257,15 @@ impl Postgres {
         }
     }
 
-    /// Drops all databases and roles that a new cluster lacks.
+    /// Drops all databases and roles that tests have made.
     ///
     /// # Errors
     /// If the cluster refuses.
     pub fn empty(&self) -> io::Result<()> {
         // The objects of `initdb` have ids below 16384.
         for listing in [
-            "SELECT format('DROP DATABASE %I (FORCE)', datname) FROM pg_database WHERE oid >= 16384",
+            "SELECT format('DROP DATABASE %I (FORCE)', datname) FROM pg_database \
+             WHERE oid >= 16384 AND datname <> 'template_postgis'",
             "SELECT format('DROP ROLE %I', rolname) FROM pg_roles WHERE oid >= 16384",
         ] {
             for statement in self.query("postgres", listing)?.lines() {

@@ -3,10 +3,14 @@
 //! `tests/run` starts `tests/examples/services`, and names its port in [`SERVERS_VARIABLE`]. A client
 //! sends the name of a server as one line. The answer has a line `NAME=VALUE` for each environment
 //! variable of that server, and then `ready`. Any other answer says why the server is unavailable.
+//!
+//! The open connection is the client's lease: until it closes, the topics, groups and databases
+//! that the client has made stay.
 
 use std::{
     env,
     io::{self, Write as _},
+    mem,
     net::TcpStream,
 };
 
@@ -31,5 +35,8 @@ pub(super) fn variable_of(server: &str, name: &str) -> Result<Option<String>, Un
 fn ask(port: &str, server: &str) -> io::Result<String> {
     let mut connection = TcpStream::connect(format!("127.0.0.1:{port}"))?;
     writeln!(connection, "{server}")?;
-    io::read_to_string(connection)
+    let answer = io::read_to_string(&connection);
+    // The lease lasts as long as this process, which runs one test.
+    mem::forget(connection);
+    answer
 }

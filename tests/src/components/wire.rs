@@ -128,19 +128,14 @@ pub(super) fn topics(broker: &str, only: Option<&str>) -> io::Result<BTreeMap<St
     Ok(topics)
 }
 
-/// Deletes all topics that are not internal.
-pub(super) fn delete_topics(broker: &str) -> io::Result<()> {
+pub(super) fn delete_topics(broker: &str, topics: &[String]) -> io::Result<()> {
     let mut body = Vec::new();
-    put_strings(
-        &mut body,
-        &Vec::from_iter(topics(broker, None)?.into_keys()),
-    );
+    put_strings(&mut body, topics);
     body.extend(10_000_i32.to_be_bytes()); // timeout on the broker, in milliseconds
     check_deletions(&call(broker, DELETE_TOPICS, &body, TIMEOUT)?)
 }
 
-/// Deletes all groups with their offsets.
-pub(super) fn delete_groups(broker: &str) -> io::Result<()> {
+pub(super) fn groups(broker: &str) -> io::Result<Vec<String>> {
     let reply = call(broker, LIST_GROUPS, &[], TIMEOUT)?;
     let mut reply = ReplyReader(&reply);
     if reply.i16()? != 0 {
@@ -151,8 +146,13 @@ pub(super) fn delete_groups(broker: &str) -> io::Result<()> {
         groups.push(reply.string()?);
         let _protocol = reply.string()?;
     }
+    Ok(groups)
+}
+
+/// Deletes groups with their offsets.
+pub(super) fn delete_groups(broker: &str, groups: &[String]) -> io::Result<()> {
     let mut body = Vec::new();
-    put_strings(&mut body, &groups);
+    put_strings(&mut body, groups);
     check_deletions(&call(broker, DELETE_GROUPS, &body, TIMEOUT)?)
 }
 

@@ -14,7 +14,7 @@ use geoclaim_common::kafka::delete_records;
 use geoclaim_tests::{
     binary::FinishedRun,
     components::{
-        Kafka, Listener, WhileUsed, ports, require,
+        Kafka, Listener, ports, require,
         secure_kafka::{AccessRule, grant},
         workspace,
     },
@@ -33,8 +33,7 @@ use crate::{
 const USERS: usize = 64;
 
 /// Returns the broker, and its address for users. Its own address has all rights.
-fn broker() -> Option<Arc<(Kafka, String)>> {
-    static SHARED: WhileUsed<(Kafka, String)> = WhileUsed::none();
+fn broker() -> Option<(Kafka, String)> {
     let start = || {
         let port = ports::free(1).unwrap()[0];
         let (name, protocol) = ("USERS", "SASL_PLAINTEXT");
@@ -60,7 +59,7 @@ fn broker() -> Option<Arc<(Kafka, String)>> {
         )?;
         Ok((kafka, format!("127.0.0.1:{port}")))
     };
-    require("kafka", SHARED.get(start))
+    require("kafka", start())
 }
 
 /// Returns the commands and the rights of each row of the table in the docs.
@@ -98,7 +97,7 @@ struct Tenant {
 impl Tenant {
     /// `before` is put before the address of the broker.
     fn new(topic: &str, before: &str) -> Option<Self> {
-        let broker = broker()?;
+        let broker = Arc::new(broker()?);
         let (kafka, address) = &*broker;
         let mut site = Site::kafka(topic)?;
         set(&mut site, "GEOCLAIM_BROKERS", &format!("{before}{address}"));

@@ -151,7 +151,7 @@ async fn parts_are_clipped_to_the_same_bytes_as_whole_bodies() {
         .map(|(id, area)| boxed(id, area))
         .collect();
     consumers.push(("eleven real areas", collection(&all)));
-    // `.ci/run --release` asks for ten.
+    // `.ci/release` asks for ten.
     let rounds = std::env::var("GEOCLAIM_CLIP_ROUNDS").map_or(2, |it| it.parse().unwrap());
     for _ in 0..4 * rounds {
         let boxes: Vec<_> = (0..5).map(|id| random_box(&mut random, id)).collect();

@@ -38,11 +38,11 @@ fn the_commands_of_the_readme_work() {
 
     let readme = page("README.md");
     let blocks = blocks(&readme, "sh");
-    // The first block would start this test again. The steps of `.ci/run --release` run it.
+    // The first block would start this test again. `.ci/release` and `.ci/run` run it.
     let first = blocks[0].lines().filter_map(|line| line.split("  ").next());
     assert_eq!(Vec::from_iter(first), ["cargo demo", "tests/run"]);
     assert!(page("tests/checks/smallest-program").contains("\ncargo demo "));
-    assert!(page(".ci/run").contains("'core tests' tests/run\n"));
+    assert!(page(".ci/run").contains("'tests' tests/run --all "));
 
     // The test of Compose runs this load test on Kafka.
     let commands = blocks[1..]

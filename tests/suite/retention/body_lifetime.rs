@@ -20,7 +20,7 @@ use geoclaim_common::{
 };
 use geoclaim_tests::{
     binary::{self, RunningProcess},
-    components::{Kafka, SeaweedFs, WhileUsed, require},
+    components::{Kafka, SeaweedFs, require},
     random::Random,
     sample::{feature, lines},
 };
@@ -380,14 +380,13 @@ async fn soak(name: &str, place: TopicAndBucket, store: Store) {
 
 /// Returns a broker that deletes expired records within about a second, and creates a topic with a
 /// retention of 5 s.
-fn broker(name: &str) -> Option<Arc<Kafka>> {
-    static SHARED: WhileUsed<Kafka> = WhileUsed::none();
+fn broker(name: &str) -> Option<Kafka> {
     let quick = [
         ("log.retention.check.interval.ms", "500"),
         ("log.initial.task.delay.ms", "500"),
         ("log.segment.delete.delay.ms", "500"),
     ];
-    let kafka = require("kafka", SHARED.get(|| Kafka::start_with(&quick)))?;
+    let kafka = require("kafka", Kafka::start_with(&quick))?;
     kafka
         .create_topic(name, 2, &[("retention.ms", "5000"), ("segment.ms", "1000")])
         .unwrap();
