@@ -14,22 +14,18 @@ import geoclaim
 
 FIXTURES = Path(__file__).parents[2] / "tests/compatibility"
 PINNED = FIXTURES / "e1a5237"
-LATEST = FIXTURES / "46055e08"
+LATEST = FIXTURES / "c741a407"
+RELEASES = ["e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999", "f8390cca", "46055e08", "c741a407"]
 
 
 def test_no_name_argument_or_default_is_lost() -> None:
     released = (LATEST / "python.txt").read_text().splitlines()
     found = subprocess.check_output([sys.executable, "-B", FIXTURES / "record.py", "signatures"], text=True).splitlines()
     assert "Connection.publish has partitions=6" in released
-    # The upgrade steps from 0.1.5: "Give `--long-edges cross`", and "Give `push` a `--max-delete`".
-    assert [line for line in released if line not in found] == [
-        "Connection.feed has long_edges='suspect'",
-        "Connection.publish has long_edges='suspect'",
-        "Connection.push has max_delete='50%'",
-    ]
+    assert [line for line in released if line not in found] == []
 
 
-@pytest.mark.parametrize("release", ["e1a5237", "623e24a", "5358a95", "0bf15354", "12df0999", "f8390cca", "46055e08"])
+@pytest.mark.parametrize("release", RELEASES)
 def test_a_group_keeps_its_note_and_its_token_and_gets_only_new_changes(release: str) -> None:
     shutil.copytree(FIXTURES / release / "stream", "stream")
     for path in list(Path("stream").rglob("*%3A*")):

@@ -4,9 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use geoclaim::{
-    Connection, Consumed, EventOrder, Fault, FaultKind, NewFeature, PrometheusMetrics,
-    PublishSettings, Published, Referrers, RegionEvent, SelectionHandle, SendHandler, Source,
-    TableDiff, Verified, async_trait,
+    Connection, Consumed, EventOrder, Fault, FaultKind, FileOptions, NewFeature, PrometheusMetrics,
+    PublishJob, PublishSettings, Published, Referrers, RegionEvent, SelectionHandle, SendHandler,
+    Source, TableDiff, Verified, async_trait,
     common::{telemetry::metrics::describe, tls::install_provider},
     contract,
     geojson::Feature,
@@ -19,6 +19,7 @@ use geoclaim::{
         side_effect::{SideEffect, SideEffectSink, SideEffectStatus, sweep},
     },
     store::{Lifecycle, Store},
+    table_rows,
 };
 
 #[derive(Debug)]
@@ -107,6 +108,38 @@ fn follower(connection: Connection, table: Vec<Source>) {
         .on_problem(|_| {})
         .delete_missing()
         .follow(Duration::from_secs(1));
+}
+
+async fn database(connection: Connection, url: &str) -> Result<(), Box<dyn std::error::Error>> {
+    let interval = Duration::from_secs(1);
+    let table = Source::files(url, &FileOptions::default())?;
+    let job = connection.publish(table).delete_missing();
+    let job = job.all_columns().columns(["id"]).drop_columns(["keeper"]);
+    job.follow(interval).await?;
+
+    let tables = Source::tables(url, &FileOptions::default())?;
+    let job = connection.publish(tables).delete_missing();
+    job.tables(["zones"]).follow(interval).await?;
+
+    connection.erase().delete().await?;
+    Ok(())
+}
+
+async fn template(table: Vec<Source>) -> Result<(), Fault> {
+    let connection = Connection::from_env()?.topic("agency.{table}");
+    let job = || {
+        connection.consume_with(async |event: RegionEvent| {
+            let _ = event.table;
+            Ok(())
+        })
+    };
+    let open = job().tables(["zones"]).keep_crs().open().await?;
+    let _ = open.status().now().tables;
+
+    job().accept_expired().without_group();
+    let rows = table_rows(table, PublishSettings::default());
+    job().verify_rows(rows).await?;
+    Ok(())
 }
 
 fn results(

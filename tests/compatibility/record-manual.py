@@ -8,7 +8,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 # `tests/run` and `cargo demo` would start the tests again, and build the program.
 FOR_CONTRIBUTORS = "tests/run"
-BLOCK = re.compile(r"^```(?:sh|crontab|sql|python|py|toml|rust.*?)\n.*?^```\n", re.DOTALL | re.MULTILINE)
+BLOCK = re.compile(r"^```(?:sh|shell|crontab|sql|python|py|toml|rust.*?)\n.*?^```\n", re.DOTALL | re.MULTILINE)
 
 
 def git(*arguments: str) -> str:
@@ -17,10 +17,10 @@ def git(*arguments: str) -> str:
 
 def main(commit: str) -> None:
     for name in git("ls-tree", "-r", "--name-only", commit, "README.md", "docs", "examples", "consumer/examples").splitlines():
-        if "examples/" in name:
-            code = git("show", f"{commit}:{name}")
-        elif name.endswith(".md") and not name.startswith("docs/internals/"):
+        if name.endswith(".md") and not name.startswith("docs/internals/"):
             code = "\n".join(block for block in BLOCK.findall(git("show", f"{commit}:{name}")) if FOR_CONTRIBUTORS not in block)
+        elif "examples/" in name:
+            code = git("show", f"{commit}:{name}")
         else:
             continue
         if code:

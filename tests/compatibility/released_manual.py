@@ -10,8 +10,8 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 # Only the latest release has this folder.
 [PINNED] = HERE.glob("*/manual")
-# The heading of the steps in docs/upgrading.md.
-STEPS = "From 0.1.5"
+# The heading of the steps in docs/upgrading.md. That section exists once there is a step.
+STEPS = "From 0.2.0"
 
 # The languages of the blocks that run.
 COMMANDS = ["sh", "crontab", "sql", "python", "py"]
@@ -22,16 +22,17 @@ COMMANDS = ["sh", "crontab", "sql", "python", "py"]
 STANDALONE = [
     "README.md",
     *(f"docs/concepts/{name}.md" for name in ["copies", "event-ids", "geometries", "handlers", "partial-fetch"]),
-    *(f"docs/concepts/{name}.md" for name in ["patches", "selection", "state", "streams"]),
-    *(f"docs/datasets/{name}.md" for name in ["architecture", "changes", "damage", "databases", "geometries"]),
+    *(f"docs/concepts/{name}.md" for name in ["patches", "private-columns", "selection", "state", "streams"]),
+    *(f"docs/datasets/{name}.md" for name in ["changes", "damage", "databases", "geometries"]),
     *(f"docs/datasets/{name}.md" for name in ["history", "own-values", "push-and-pull", "web-pages", "withholding"]),
     "docs/datasets/table-to-offices.md",
-    "docs/guides/first-stream.md",
     "docs/guides/install.md",
 ]
 
 # Those of these pages also need the variables of a topic on Kafka.
 ON_KAFKA = ["docs/concepts/router.md", "docs/guides/stream-on-kafka.md"]
+
+WHOLE_PATH = "docs::test_path::test_a_database_reaches_three_regions"
 
 # These files need data, a service or a table. The values are filters of `tests/run` for the tests that provide them.
 WITH_SETUP = {
@@ -42,27 +43,31 @@ WITH_SETUP = {
     "docs/datasets/qgis.md": ["docs::test_guides::test_a_district_gets"],
     "docs/datasets/schedule.md": ["docs::test_guides::test_each_scheduler"],
     "docs/datasets/web-service.md": ["docs::test_guides::test_each_week", "docs::test_guides::test_an_archive"],
-    "docs/guides/follow-a-table.md": ["streams::test_followed_tables::test_the_guide_goes"],
+    "docs/guides/follow-a-table.md": ["streams::test_followed_tables::test_the_guide_goes", WHOLE_PATH],
     "docs/guides/http-producer.md": ["docs::test_http_producer::test_the_commands_of_the_guide"],
-    "docs/guides/http-service.md": ["docs::test_http_service::test_the_commands_of_the_guide"],
+    "docs/guides/http-service.md": ["docs::test_http_service::test_the_commands_of_the_guide", WHOLE_PATH],
     "docs/guides/load-test.md": ["docs::test_path::test_the_table_of_the_shard"],
     "docs/guides/monitoring.md": ["says_that_it_is_ready"],
     "docs/guides/python-feed.md": ["python::test_feed::test_the_guide_runs"],
     "docs/guides/runbook.md": ["docs::test_path::test_a_new_region", "docs::test_path::test_a_split"],
     "docs/guides/shard.md": ["docs::test_path::test_the_shard_follows"],
-    "docs/guides/sharded-service.md": ["library::service::the_commands_of_the_guide"],
     "docs/guides/troubleshooting.md": ["docs::test_path::test_a_split_leaves"],
     "docs/reference/envelope.md": ["publish::envelope_forms::the_program_in_the_documentation"],
     "docs/reference/kafka-input.md": ["streams::test_change_events::"],
     "docs/reference/python.md": ["python::test_docs::"],
+    "examples/compare.py": ["python::test_cluster::test_the_job_pushes"],
+    "examples/github-workflow.yml": ["docs::test_guides::test_each_scheduler"],
     "examples/http/FeatureTable.java": ["docs::test_http_service::test_the_table_equals"],
     "examples/http/producer.mjs": ["docs::test_http_producer::"],
+    "examples/service/README.md": ["library::service::the_commands_of_the_guide"],
+    "examples/weekly.sh": ["docs::test_guides::test_each_week"],
 }
 
 # Today's places of the release's pages that have moved.
-MOVED = {"docs/guides/sharded-service.md": "examples/service/README.md"}
+MOVED: dict[str, str] = {}
 
-# These pages have commands that name the reader's own servers and files. The program only parses them.
+# These pages have commands that name the reader's own servers and files. The program only parses them, as it does
+# with the `shell` blocks of any page.
 ILLUSTRATIONS = [
     "docs/concepts/retention.md",
     "docs/guides/deployment.md",
@@ -73,6 +78,12 @@ ILLUSTRATIONS = [
 def exceptions() -> list[dict[str, str]]:
     listed: list[dict[str, str]] = tomllib.loads((HERE / "exceptions.toml").read_text("utf-8"))["exceptions"]
     return listed
+
+
+def upgrade_steps() -> str:
+    """Returns the steps since the release as one line, which is empty while there are none."""
+    sections = current("docs/upgrading.md").split("\n## ")
+    return "".join(" ".join(section.split()) for section in sections if section.startswith(f"{STEPS}\n"))
 
 
 def files() -> list[str]:
@@ -98,8 +109,8 @@ def blocks(text: str, language: str) -> list[str]:
 
 
 def changed_blocks(name: str, language: str) -> list[str]:
-    """Returns the blocks of the release that today's page and scripts lack, so that no other test runs them."""
-    today = blocks(current(name), language) + [script.read_text("utf-8") for script in ROOT.glob("examples/*.py")]
+    """Returns the blocks of the release that today's page lacks, so that no other test runs them."""
+    today = blocks(current(name), language)
     return [block for block in blocks(released(name), language) if block not in today]
 
 

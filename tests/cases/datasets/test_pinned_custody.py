@@ -11,7 +11,7 @@ TOWN = ["--store=site", "--dataset=town"]
 WITHHELD = {"parcels": "proprietor", "inspections": "result"}
 
 
-@pytest.fixture(autouse=True, params=["5358a95", "0bf15354", "12df0999", "f8390cca", "46055e08"])
+@pytest.fixture(autouse=True, params=["5358a95", "0bf15354", "12df0999", "f8390cca", "46055e08", "c741a407"])
 def release(program, request):
     unpack("site", release=FIXTURES / request.param)
     return FIXTURES / request.param

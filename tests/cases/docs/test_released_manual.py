@@ -1,6 +1,7 @@
 """The commands in the user documentation of the latest release still work: see `tests/compatibility`.
 
-`check-manual.py` there checks its Rust code, and the pages that need a setup. What the commands print can change.
+`check-manual.py` there checks its Rust code, and `tests/long/released-manual` the pages that need a setup. What the commands
+print can change.
 """
 
 import os
@@ -10,23 +11,30 @@ import shlex
 import pytest
 from compatibility import released_manual as manual
 
-from copies import GeoPackage
 from guides import shell
 from nginx import free_port
 from places import Bucket
 
 
-def commands_of(page):
-    return "".join(manual.blocks(manual.released(page), "sh"))
+def commands_of(page, language="sh"):
+    return "".join(manual.blocks(manual.released(page), language))
+
+
+def assert_parsed(program, commands):
+    lines = re.findall(r"^geoclaim (.*)", commands.replace("\\\n", ""), re.MULTILINE)
+
+    assert lines
+    for line in lines:
+        # The program refuses a wrong argument before it reaches --help.
+        program.run(*shlex.split(re.split(r" [>|] ", line)[0], comments=True), "--help")
 
 
 def test_each_exception_changes_its_file_and_quotes_an_upgrade_step():
-    sections = manual.current("docs/upgrading.md").split("\n## ")
-    [steps] = [" ".join(section.split()) for section in sections if section.startswith(f"{manual.STEPS}\n")]
+    steps = manual.upgrade_steps()
 
     for exception in manual.exceptions():
         assert exception["old"] in (manual.PINNED / exception["file"]).read_text("utf-8"), exception
-        assert exception["step"].strip() and exception["step"] in steps, f"docs/upgrading.md lacks the step of {exception}"
+        assert exception["step"].strip() and exception["step"] in steps, f"{manual.STEPS!r} lacks the step of {exception}"
 
 
 def test_each_file_with_commands_has_its_way_to_run():
@@ -44,18 +52,6 @@ def test_the_commands_of_a_page_succeed(program, page):
     assert shell(program, f"trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n{commands}")
 
 
-def test_offices_get_their_names_back_after_a_bad_night(program):
-    page = "docs/datasets/table-to-offices.md"
-
-    printed = shell(program, commands_of(page).replace("https://maps.example.org/data", "store"))
-
-    assert "release 2 to release 3: 0 added, 74 changed, 0 deleted\n  74 name\n" in printed
-    assert "refused with status 1" in printed
-    assert printed.count("compared with release 4") == 2, printed
-    for file, name in [("vaduz.gpkg", "Fürstentum Liechtenstein"), ("iceland.gpkg", "Iceland")]:
-        assert list(GeoPackage(file).read("countries").by("name")) == [name]
-
-
 @pytest.mark.kafka
 @pytest.mark.parametrize("page", manual.ON_KAFKA)
 def test_the_commands_of_a_page_succeed_on_kafka(program, page):
@@ -70,9 +66,8 @@ def test_the_commands_of_a_page_succeed_on_kafka(program, page):
 
 @pytest.mark.parametrize("page", manual.ILLUSTRATIONS)
 def test_the_program_parses_the_commands_that_name_the_servers_of_the_reader(program, page):
-    lines = re.findall(r"^geoclaim (.*)", commands_of(page).replace("\\\n", ""), re.MULTILINE)
+    assert_parsed(program, commands_of(page))
 
-    assert lines
-    for line in lines:
-        # The program refuses a wrong argument before it reaches --help.
-        program.run(*shlex.split(re.split(r" [>|] ", line)[0], comments=True), "--help")
+
+def test_the_program_parses_the_commands_of_the_shell_blocks(program):
+    assert_parsed(program, "".join(commands_of(page, "shell") for page in manual.files()))

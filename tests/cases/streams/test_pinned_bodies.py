@@ -13,7 +13,7 @@ from copies import GeoPackage
 from pinned import FIXTURES, unpack
 
 # The value of `--encode` that gives the bytes of each release.
-ENCODINGS = {"0bf15354": "zstd:3", "12df0999": "zstd", "f8390cca": "zstd", "46055e08": "zstd"}
+ENCODINGS = {"0bf15354": "zstd:3", "12df0999": "zstd", "f8390cca": "zstd", "46055e08": "zstd", "c741a407": "zstd"}
 WHOLE = "--aoi=0,0,10,5"
 
 

@@ -20,7 +20,7 @@ from pinned_kafka import PinnedBroker
 from regional import RoutedTopic
 
 # The releases that label the offsets of handlers, and whose router writes snapshots.
-LABELLING = ["0bf15354", "12df0999", "f8390cca", "46055e08"]
+LABELLING = ["0bf15354", "12df0999", "f8390cca", "46055e08", "c741a407"]
 each_release = pytest.mark.parametrize("commit", ["5358a95", *LABELLING])
 each_labelling_release = pytest.mark.parametrize("commit", LABELLING)
 INPUT = FIXTURES / "5358a95/input"
@@ -173,6 +173,7 @@ def change_of(envelope):
 
 
 @pytest.mark.kafka
+@pytest.mark.xdist_group("pinned-router")
 @each_release
 def test_the_router_sends_each_new_change_once_and_a_regional_group_continues(program, commit):
     topic, reader = f"routed-{commit}", RoutedTopic(program, {})
@@ -200,6 +201,7 @@ def test_the_router_sends_each_new_change_once_and_a_regional_group_continues(pr
 
 
 @pytest.mark.kafka
+@pytest.mark.xdist_group("pinned-router")
 @each_labelling_release
 def test_a_new_group_starts_from_the_snapshot_that_the_router_has_written(program, commit):
     with use_kafka(program, commit, "routed"):

@@ -1,4 +1,4 @@
-"""A listener answers and publishes as those of the releases f8390cca and 46055e08 have done: see `tests/compatibility`."""
+"""A listener answers and publishes as those of the releases since f8390cca have done: see `tests/compatibility`."""
 
 import json
 

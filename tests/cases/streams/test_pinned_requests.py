@@ -9,9 +9,11 @@ from pinned import FIXTURES, unpack
 from pinned_kafka import PinnedBroker
 from web_service import described, web_service
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.kafka, pytest.mark.xdist_group("pinned-requests")]
 
-each_release = pytest.mark.parametrize("commit", ["12df0999", "f8390cca", "46055e08"])
+# These releases have sent each feature in the CRS of its source, for which later ones need an option.
+WITH_SOURCE_CRS = ["12df0999", "f8390cca", "46055e08"]
+each_release = pytest.mark.parametrize("commit", [*WITH_SOURCE_CRS, "c741a407"])
 AREA = "--aoi=5,-1,20,5"
 # The service of the group `refused` has refused two upserts, a feature that has left, and a deletion.
 FAILED = {"well", "spring", "cart", "hut"}
@@ -32,7 +34,7 @@ def released(commit, group, place="posted"):
 
 
 def with_text_id(request):
-    """The releases have sent the one id that was published as a number in that form."""
+    """The releases before 0.2.0 have sent the one id that was published as a number in that form."""
     body = request["body"].replace('"id":7,', '"id":"7",')
     if body != request["body"]:
         request["headers"]["content-length"] = str(len(body.encode()))
@@ -40,7 +42,7 @@ def with_text_id(request):
 
 
 def checkpoints(place="posted"):
-    files = {it: json.loads(it.read_bytes() or "{}") for it in Path(place, "topics/state").iterdir()}
+    files = {it: json.loads(it.read_bytes() or "{}") for it in Path(place, "topics/state").iterdir() if it.is_file()}
     return {path: it for path, it in files.items() if "failed" in it}
 
 
@@ -52,7 +54,9 @@ def post(program, commit, group, *options, refused=(), code=0):
     """Returns the requests of a run."""
     with web_service() as service:
         service.answer = lambda request: 422 if request.id in refused else 204
-        sink = [f"--sink={service.url}", "--to-crs=source"]
+        sink = [f"--sink={service.url}"]
+        if commit in WITH_SOURCE_CRS:
+            sink.append("--to-crs=source")
         program.run("consume", "--until-end", *sink, f"--group={commit}.{group}", *options, code=code)
     return by_feature(map(described, service.requests))
 
@@ -96,7 +100,7 @@ def test_a_group_knows_which_state_it_has_followed(program, commit, posted):
     assert failed() == set() and any(it["has_lost_log"] for it in checkpoints().values())
 
 
-@pytest.mark.parametrize("commit", ["f8390cca", "46055e08"])
+@pytest.mark.parametrize("commit", ["f8390cca", "46055e08", "c741a407"])
 def test_the_late_features_of_the_release_are_repaired_under_its_event_ids(program, commit):
     place = "overtaken"
     with use_kafka(program, commit, place):

@@ -17,7 +17,7 @@ from program import tool
 
 FIXTURES = Path(__file__).parents[2] / "compatibility"
 PINNED = FIXTURES / "e1a5237"
-LATEST = FIXTURES / "46055e08"
+LATEST = FIXTURES / "c741a407"
 # The release had this limit, with which the lakes are stored bodies.
 LIMIT = "--inline-limit=4KiB"
 

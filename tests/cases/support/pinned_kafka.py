@@ -17,14 +17,17 @@ ANY_TIME = {"retention.ms": "-1", "message.timestamp.after.max.ms": str(2**63 - 
 
 
 class PinnedBroker(CountingProxy):
-    """Has the topics of a file. A broker chooses the ids of topics at random, so this proxy gives them the recorded ones."""
+    """Has the topics of a file. A broker chooses the ids of topics at random, so this proxy gives them the recorded ones.
+
+    The topics also keep their names, so the tests that use the same file need the same mark `xdist_group`.
+    """
 
     def __init__(self, path):
         super().__init__(os.environ["TEST_BROKERS"])
         settings = {"bootstrap.servers": os.environ["TEST_BROKERS"], "retry.backoff.ms": 10}
         self.admin = AdminClient(settings)
         self.producer = Producer(settings | {"enable.idempotence": True})
-        self.transactions = Producer(settings | {"transactional.id": f"pinned-{path.stem}"})
+        self.transactions = Producer(settings | {"transactional.id": f"pinned-{path.parent.name}-{path.stem}"})
         self.transactions.init_transactions(PATIENCE)
         self.topics = {it["name"]: it for it in map(json.loads, path.read_text().splitlines())}
         self.ids = {}

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::support::files_below;
 
 /// Commit of the latest release.
-pub const LATEST_RELEASE: &str = "46055e08";
+pub const LATEST_RELEASE: &str = "c741a407";
 
 /// Commit of the first release with format 2. The tests in `tests/cases/datasets` continue its datasets.
 pub const FORMAT_2_RELEASE: &str = "623e24a";
