@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Checks that the code in the user documentation of the latest release works today: check-manual.py [rust] [commands]
 
-rust       compiles its examples and Rust blocks, and documented-paths.rs
-commands   runs the tests of today's pages again, with those blocks of the release that have changed
+rust       compiles its examples and Rust blocks, and documented-paths.rs. This is the default
+commands   runs the tests of today's pages again, with those blocks of the release that have changed. This is slow
 
 tests/cases/docs/test_released_manual.py checks the exceptions, and the pages that need no setup. See README.md.
 """
@@ -26,7 +26,7 @@ def cargo(*arguments: str) -> list[Any]:
 
 
 class Workspace:
-    """Compiles files against the crates as Cargo has checked them. Another manifest would compile all dependencies again."""
+    """Compiles files against the crates as Cargo has built them. Another manifest would compile all dependencies again."""
 
     def __init__(self) -> None:
         [metadata] = cargo("metadata", "--format-version=1")
@@ -34,14 +34,16 @@ class Workspace:
         self.dependencies = {node["id"]: node["deps"] for node in metadata["resolve"]["nodes"]}
         self.libraries: dict[str, Path] = {}
         self.folders: set[Path] = set()
-        for message in cargo("check", "--workspace", "--examples", "--message-format=json-render-diagnostics"):
-            if message["reason"] != "compiler-artifact" or {"bin", "example", "custom-build"} & set(message["target"]["kind"]):
+        messages = cargo("build", "--workspace", "--lib", "--message-format=json-render-diagnostics")
+        artifacts = [message for message in messages if message["reason"] == "compiler-artifact"]
+        # A crate that a macro or a build script uses can be built a second time, with fewer features. The last one counts.
+        for artifact in sorted(artifacts, key=lambda artifact: len(artifact["features"])):
+            if "custom-build" in artifact["target"]["kind"]:
                 continue
-            paths = [Path(name) for name in message["filenames"]]
+            paths = [Path(name) for name in artifact["filenames"]]
             self.folders.update(path.parent for path in paths)
-            # A crate that a macro or a build script uses is also compiled for those, and then has an rlib.
-            if not any(path.suffix == ".rlib" for path in paths):
-                self.libraries[message["package_id"]] = paths[0]
+            # A macro has no rmeta.
+            self.libraries[artifact["package_id"]] = next((path for path in paths if path.suffix == ".rmeta"), paths[0])
 
     def compiles(self, file: Path, package_name: str) -> bool:
         """Checks a file and its tests as an example of a package. rustc prints the errors."""
@@ -104,7 +106,7 @@ def main(parts: list[str]) -> None:
         sys.exit(__doc__)
 
     failed = []
-    for part in parts or checks:
+    for part in parts or ["rust"]:
         with tempfile.TemporaryDirectory(prefix="released-manual-") as folder:
             failed += checks[part](Path(folder))
     if failed:
