@@ -37,7 +37,7 @@ def may_match(folder: Path, name_filter: str) -> bool:
 
 def targets(filters: list[str]) -> list[str]:
     """Returns the options of Cargo for the test programs that the filters need, or without a filter for the core."""
-    metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"]))
+    metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT))
     folders = {package["name"]: Path(package["manifest_path"]).parent / "src" for package in metadata["packages"]}
     if filters:
         libraries = [name for name, folder in folders.items() if any(may_match(folder, text) for text in filters)]

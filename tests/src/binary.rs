@@ -86,7 +86,7 @@ fn build(name: &str) -> PathBuf {
 
 /// Removes variables that only test programs have. They would make Cargo build some dependencies
 /// again.
-fn without_test_variables(command: &mut Command) {
+pub fn without_test_variables(command: &mut Command) {
     let is_of_test =
         |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars().filter(|(name, _)| is_of_test(name)) {
