@@ -23,8 +23,8 @@ class Lane:
 
 
 # Cases that only compute yield the processor to those with running jobs, whose leases would run out.
-COMPUTING = Lane("not jobs", workers=2, niceness=10)
-RUNNING_JOBS = Lane("jobs", workers=5, niceness=3)
+COMPUTING = Lane("not jobs", workers=2, niceness=8)
+RUNNING_JOBS = Lane("jobs", workers=4, niceness=3)
 MODULE = Lane("", workers=1, niceness=3)
 
 

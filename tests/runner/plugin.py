@@ -8,7 +8,7 @@ import pytest
 
 from . import components
 from .cases import name_of
-from .results import HISTORY, Result
+from .results import Result
 
 OUTCOME = pytest.StashKey[str]()
 
@@ -43,8 +43,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         return matches and not any(text in name for text in config.getoption("--skip"))
 
     items[:] = [item for item in items if is_chosen(name_of(item.path, item.name))]
-    # The long cases begin first, so that the run does not end with one of them.
-    items.sort(key=lambda item: not HISTORY.search(name_of(item.path, item.name)))
 
 
 def pytest_report_collectionfinish(config: pytest.Config, items: list[pytest.Item]) -> list[str]:
