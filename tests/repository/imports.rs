@@ -1,9 +1,8 @@
 //! The files of each crate import each other in one direction, and those of `src`, `datasets` and `shard` keep to their layers.
 //!
 //! A file imports another one if one of its paths, in a `use` or in the code, leads to an item that
-//! the other file defines. Re-exports are followed to the definition, so they hide no cycle. The files
-//! of a folder are parts of its module: they may use the items of their `mod.rs` or `lib.rs`, for
-//! example to implement a trait for its type. Unit tests do not count.
+//! the other file defines. Re-exports are followed to the definition, so they hide no cycle, and are
+//! no import themselves. A `mod.rs` or `lib.rs` is a file like any other. Unit tests do not count.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -71,10 +70,28 @@ impl<'a> FilePaths<'a> {
         const DEFINING: [&str; 7] = ["fn", "struct", "enum", "trait", "type", "const", "static"];
         let mut paths = Self::default();
         let tokens = tokens(code);
+        let is_used = |exported: &[&str]| {
+            let name = exported[exported.len() - 1];
+            name == "*" || tokens.iter().filter(|token| **token == name).count() > 1
+        };
         let mut rest = &tokens[..];
         while let [first, second, ..] = *rest {
-            if first == "use" {
+            let is_public = first == "pub";
+            if is_public {
+                // The path of a visibility, as in `pub(in crate::source)`, is no import.
+                let end = rest.iter().position(|token| *token == ")");
+                rest = &rest[end.filter(|_| second == "(").unwrap_or(0) + 1..];
+            }
+            if rest[0] == "use" {
+                let earlier = paths.all.len();
                 rest = paths.add_tree(Vec::new(), &rest[1..]);
+                if is_public {
+                    let exported = paths.all.split_off(earlier).into_iter();
+                    paths.all.extend(exported.filter(|path| is_used(path)));
+                }
+                continue;
+            }
+            if is_public {
                 continue;
             }
             paths
@@ -149,19 +166,28 @@ fn resolve<'a>(modules: &Modules<'a>, module: &'a str, path: &[&'a str]) -> Opti
     }
 }
 
+fn module_of(file: &str) -> &str {
+    let ends = ["/mod.rs", "/lib.rs", ".rs"];
+    ends.iter().find_map(|end| file.strip_suffix(end)).unwrap()
+}
+
 fn imports(files: &[(String, String)]) -> Imports<'_> {
     let mut modules = Modules::new();
     for (file, code) in files {
-        let ends = ["/mod.rs", "/lib.rs", ".rs"];
-        let module = ends.iter().find_map(|end| file.strip_suffix(end));
-        modules.insert(module.unwrap(), FilePaths::of(file, code));
+        modules.insert(module_of(file), FilePaths::of(file, code));
     }
     let mut imports = Imports::new();
     for (module, paths) in &modules {
         let imported = imports.entry(paths.file).or_default();
         for path in &paths.all {
-            let is_part_of = |other: &&str| format!("{module}/").starts_with(&format!("{other}/"));
-            if let Some(other) = resolve(&modules, module, path).filter(|it| !is_part_of(it)) {
+            let Some(other) = resolve(&modules, module, path) else {
+                continue;
+            };
+            // A path that ends at a module only shortens the paths to its items.
+            let last = path.iter().rfind(|name| **name != "self").unwrap_or(&"");
+            let is_module =
+                other.rsplit('/').next() == Some(last) && !modules[other].items.contains(last);
+            if other != *module && !is_module {
                 imported.insert(modules[other].file, path.join("::"));
             }
         }
@@ -192,16 +218,119 @@ fn cycles<'a>(imports: &Imports<'a>) -> BTreeSet<Vec<String>> {
     cycles.map(cycle_of).collect()
 }
 
+/// Files that are in a cycle with the files of their own folder, which use their items. This list
+/// may only shrink.
+const KNOWN_CYCLES: &[&str] = &[
+    "cli/map/src/live/mod.rs",
+    "cli/src/commands/consume/verify.rs",
+    "cli/src/commands/demo/mod.rs",
+    "cli/src/commands/inspect/mod.rs",
+    "cli/src/commands/publish/mod.rs",
+    "cli/src/lib.rs",
+    "cli/src/monitoring/mod.rs",
+    "cli/src/output/mod.rs",
+    "common/src/filter/mod.rs",
+    "common/src/kafka/native/mod.rs",
+    "common/src/kafka/transactions/mod.rs",
+    "common/src/sort/mod.rs",
+    "common/src/sqlite/mod.rs",
+    "common/src/store/mod.rs",
+    "common/src/stream/file/mod.rs",
+    "consumer/src/areas/parse/mod.rs",
+    "consumer/src/engine/mod.rs",
+    "consumer/src/feature_index/mod.rs",
+    "consumer/src/sink/gpkg/mod.rs",
+    "consumer/src/sink/object/mod.rs",
+    "consumer/src/sink/postgis/mod.rs",
+    "datasets/src/diff/mod.rs",
+    "datasets/src/pull/mod.rs",
+    "datasets/src/push/changes/mod.rs",
+    "datasets/src/push/mod.rs",
+    "datasets/src/read/export/mod.rs",
+    "datasets/src/site/mod.rs",
+    "geometry/src/chunks/mod.rs",
+    "geometry/src/cover/mod.rs",
+    "geometry/src/extent/mod.rs",
+    "geometry/src/geojson/mod.rs",
+    "geometry/src/geojson/run/mod.rs",
+    "geometry/src/geojson/run/wide/mod.rs",
+    "geometry/src/reproject/mod.rs",
+    "geometry/src/system/seam.rs",
+    "producer/src/audit/mod.rs",
+    "producer/src/foreign/mod.rs",
+    "producer/src/history/mod.rs",
+    "producer/src/publish/from_topic/mod.rs",
+    "producer/src/publish/mod.rs",
+    "producer/src/sweep/mod.rs",
+    "shard/src/consume/rows/mod.rs",
+    "shard/src/consume/status.rs",
+    "shard/src/consume/verdict/mod.rs",
+    "shard/src/topics/mod.rs",
+    "src/maintenance/erase/mod.rs",
+    "src/publish/changes/mod.rs",
+    "src/publish/mod.rs",
+    "table/src/description/mod.rs",
+    "table/src/sort/mod.rs",
+];
+
 #[test]
 fn no_files_import_each_other_in_a_cycle() {
     let sources = sources();
-    let imports = imports(&sources);
+    let mut imports = imports(&sources);
     assert!(imports.values().flatten().count() > imports.len());
+
+    for known in KNOWN_CYCLES {
+        let folder = format!("{}/", module_of(known));
+        for (file, imported) in &mut imports {
+            if file.starts_with(&folder) {
+                imported.remove(known);
+            }
+        }
+    }
+
     let cycles = cycles(&imports);
     assert!(
         cycles.is_empty(),
         "move what these files share into a file below them: {cycles:#?}"
     );
+}
+
+#[test]
+fn each_known_cycle_still_exists() {
+    let sources = sources();
+    let cycles = cycles(&imports(&sources));
+
+    for known in KNOWN_CYCLES {
+        let (folder, target) = (format!("{}/", module_of(known)), format!(" -> {known}:"));
+        let mut imports = cycles.iter().flatten();
+        assert!(
+            imports.any(|import| import.starts_with(&folder) && import.contains(&target)),
+            "remove {known} from KNOWN_CYCLES"
+        );
+    }
+}
+
+#[test]
+fn a_cycle_through_a_mod_rs_is_found_but_a_re_export_makes_none() {
+    let count_cycles = |parent: &str| {
+        let files = [
+            ("src/lib.rs", "mod a;"),
+            ("src/a/mod.rs", parent),
+            (
+                "src/a/reader.rs",
+                "pub(in crate::a) struct Reader(super::Source);",
+            ),
+        ];
+        let files = files.map(|(name, code)| (name.to_owned(), code.to_owned()));
+        cycles(&imports(&files)).len()
+    };
+
+    assert_eq!(count_cycles("struct Source(reader::Reader);"), 1);
+    assert_eq!(
+        count_cycles("pub use reader::Reader; struct Source(Reader);"),
+        1
+    );
+    assert_eq!(count_cycles("pub use reader::Reader; struct Source;"), 0);
 }
 
 /// The layers of `src`, from the lowest, by the names of their folders and files. The members of a

@@ -5,8 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use geoclaim_common::Fault;
 
 use super::{
-    Source, files,
-    tables::InputOrigin,
+    InputOrigin, Source, files,
     web::{WebDownload, WebRequest, is_address},
 };
 

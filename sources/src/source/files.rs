@@ -13,7 +13,7 @@ use super::{
     csv::CsvLayout,
     database::{DatabaseName, is_database},
     layers::{self, FileLayer},
-    names::{FileOptions, choose_layer, extension, is_data, shell_word, split_layer},
+    names::{FileOptions, check_folder, choose_layer, extension, is_data, shell_word, split_layer},
     text, zip,
 };
 use crate::read::{OtherFormat, Remedy, file_start};
@@ -150,19 +150,6 @@ fn glob_paths(pattern: &str) -> Result<Vec<PathBuf>, String> {
             || is_data(&path.file_name().unwrap_or_default().to_string_lossy())
     });
     Ok(paths)
-}
-
-/// Checks that a folder with this name does not make the files beside it an unsafe input.
-pub(crate) fn check_folder(name: &str) -> Result<(), &'static str> {
-    match name {
-        "_temporary" => {
-            Err("it has the folder _temporary, so its writer has not finished; hint: wait for it")
-        }
-        "_delta_log" => Err(
-            "it is a Delta table, whose files also have deleted rows; hint: export it to GeoParquet",
-        ),
-        _ => Ok(()),
-    }
 }
 
 /// Returns the files of a directory that is one Parquet dataset, with those in its subfolders.

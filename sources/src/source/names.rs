@@ -159,3 +159,16 @@ pub(super) fn shell_word(path: &Path) -> String {
     }
     geoclaim_common::platform::shell_word(&text)
 }
+
+/// Checks that a folder with this name does not make the files beside it an unsafe input.
+pub(crate) fn check_folder(name: &str) -> Result<(), &'static str> {
+    match name {
+        "_temporary" => {
+            Err("it has the folder _temporary, so its writer has not finished; hint: wait for it")
+        }
+        "_delta_log" => Err(
+            "it is a Delta table, whose files also have deleted rows; hint: export it to GeoParquet",
+        ),
+        _ => Ok(()),
+    }
+}

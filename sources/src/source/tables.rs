@@ -10,7 +10,7 @@ use geoclaim_common::{Fault, FaultKind, Setting};
 #[cfg(feature = "postgis")]
 use super::postgis::SchemaTables;
 use super::{
-    FileOptions, Source,
+    FileOptions, InputOrigin, Source,
     database::is_database,
     files::{self, tables_in, unreadable},
     gdal::{FileState, file_state},
@@ -20,16 +20,6 @@ use super::{
     zip,
 };
 use crate::read::Remedy;
-
-/// What a user has named as an input.
-pub(super) struct InputOrigin {
-    pub(super) path: PathBuf,
-    pub(super) options: FileOptions,
-    /// Why it is not one table.
-    pub(super) refusal: Option<Fault>,
-    /// The download that has the file, if the user has named a URL.
-    pub(super) download: Option<Arc<WebDownload>>,
-}
 
 enum TableOrigin {
     Sources(Vec<Source>),

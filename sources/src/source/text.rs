@@ -9,9 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{
-    FileOptions, InputRole, OpenedText, Opening, Source,
-    csv::{self, CsvText},
-    decode::decoded,
+    CsvText, FileOptions, InputRole, OpenedText, Opening, Source, csv, decode::decoded,
     decompress::decompressed,
 };
 use crate::read::{

@@ -10,16 +10,8 @@ use super::{
 };
 use crate::{
     identity::IdRule,
-    read::Reopen,
-    source::{FileOptions, Opening},
+    source::{CsvText, FileOptions, Opening},
 };
-
-/// A CSV file in UTF-8.
-#[derive(Clone)]
-pub(in crate::source) struct CsvText {
-    pub(in crate::source) reopen: Reopen,
-    pub(in crate::source) options: FileOptions,
-}
 
 /// A file that was read once.
 pub(super) struct SurveyedFile {

@@ -25,20 +25,18 @@ use geoclaim_common::{
 };
 use geoclaim_geometry::{geojson::BodyCrs, system::ReferenceSystem};
 
-use super::{OpenedText, Opening, Purpose};
+use super::{CsvText, OpenedText, Opening, Purpose};
 use crate::{
     read::NoteKind,
     table::{BatchBuilder, BatchRequest, FeatureWriter, GeometryFacts, SourceKey, TableFacts},
 };
 use columns::{CsvColumn, TableTypes};
-pub(super) use file::CsvText;
 use file::SurveyedFile;
 use geometry::GeometrySource;
 pub use geometry::wkb_of_cells;
 pub(super) use layout::{CsvLayout, reader, split_header, split_line};
 use records::CsvRecords;
 use rows::CsvRowReading;
-pub(super) use table::{CsvCandidate, CsvProbe, TablePart};
 
 /// Maximum number of columns of a file that a push takes.
 const PUSHED_COLUMNS: usize = 1_000;

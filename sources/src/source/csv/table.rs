@@ -1,58 +1,17 @@
 //! The CSV files among the sources of one table. All are read once before the first gives a row.
 
-use std::{
-    io,
-    sync::{Arc, OnceLock},
+use std::{io, sync::Arc};
+
+use super::{columns::TableTypes, file::SurveyedFile};
+use crate::source::{
+    Opening,
+    opening::{CsvTable, CsvText, TablePart},
 };
-
-use super::{
-    columns::TableTypes,
-    file::{CsvText, SurveyedFile},
-};
-use crate::source::Opening;
-
-/// Returns the text of a source if that is CSV. The source can still be opened afterwards.
-pub(in crate::source) type CsvProbe =
-    Arc<dyn Fn(&Opening) -> io::Result<Option<CsvText>> + Send + Sync>;
-
-/// A source that may be a CSV file.
-pub(in crate::source) struct CsvCandidate {
-    pub(in crate::source) name: String,
-    pub(in crate::source) probe: Option<CsvProbe>,
-    pub(in crate::source) is_pipe: bool,
-}
-
-struct CsvTable {
-    sources: Vec<CsvCandidate>,
-    surveyed: OnceLock<Arc<SurveyedTable>>,
-}
-
-/// The position of a source among those of its table.
-#[derive(Clone)]
-pub(in crate::source) struct TablePart {
-    table: Arc<CsvTable>,
-    index: usize,
-}
 
 struct SurveyedTable {
     /// `None` for a source that is no CSV file, or cannot be read.
     files: Vec<Option<Arc<SurveyedFile>>>,
     types: Arc<TableTypes>,
-}
-
-impl TablePart {
-    /// Returns the position of each source of a table.
-    pub(in crate::source) fn of_all(sources: Vec<CsvCandidate>) -> impl Iterator<Item = Self> {
-        let count = sources.len();
-        let table = Arc::new(CsvTable {
-            sources,
-            surveyed: OnceLock::new(),
-        });
-        (0..count).map(move |index| Self {
-            table: Arc::clone(&table),
-            index,
-        })
-    }
 }
 
 /// Returns the first pass over the source that is being opened, and the column types of its table.
@@ -62,8 +21,12 @@ pub(super) fn survey(
     opening: &Opening,
 ) -> io::Result<(Arc<SurveyedFile>, Arc<TableTypes>)> {
     if let Some(TablePart { table, index }) = &opening.part {
-        let surveyed = table.surveyed.get_or_init(|| table.survey(opening).into());
-        if let Some(file) = &surveyed.files[*index] {
+        let surveyed = table
+            .surveyed
+            .get_or_init(|| Box::new(table.survey(opening)));
+        if let Some(surveyed) = surveyed.downcast_ref::<SurveyedTable>()
+            && let Some(file) = &surveyed.files[*index]
+        {
             return Ok((Arc::clone(file), Arc::clone(&surveyed.types)));
         }
     }

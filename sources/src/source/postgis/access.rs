@@ -1,6 +1,7 @@
 //! The transactions in which a source reads its database: one for each step, or one for several tables.
 
 use std::{
+    io,
     pin::pin,
     sync::{
         Arc,
@@ -225,4 +226,14 @@ impl DatabaseAccess {
             }),
         }
     }
+}
+
+/// Number of rows in succession whose errors end the reading of a table. The cause is then hardly in their values.
+pub(super) const FAILING_ROWS: usize = 100;
+
+/// As for `pg_dump`, a query then fails if a policy could hide rows.
+pub(super) const WITHOUT_POLICIES: &str = "SET LOCAL row_security = off";
+
+pub(super) fn io_error(fault: Fault) -> io::Error {
+    io::Error::other(fault.detail)
 }

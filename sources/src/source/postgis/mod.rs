@@ -4,6 +4,7 @@
 //! converted as they arrive. A connection that breaks is an error of the source, and never its end.
 
 mod access;
+mod address;
 mod cells;
 mod description;
 pub(crate) mod followed;
@@ -24,27 +25,13 @@ use geoclaim_table::description::TableDescription;
 
 use super::{FileOptions, OpenedText, Opening, Purpose, Source, database::DatabaseName};
 use crate::table::{DatabaseInput, GeometryFacts, TableFacts, TableOutput};
-use access::DatabaseAccess;
+use access::{DatabaseAccess, FAILING_ROWS, WITHOUT_POLICIES, io_error};
+pub(super) use address::TableAddress;
+use address::{geometry_columns_of, layer_of, unreadable};
 use followed::BatchProgress;
-pub(super) use followed::TableAddress;
 use query::{ServerWork, TableQuery};
 use rows::DatabaseRows;
 pub(super) use schema::SchemaTables;
-
-/// Number of rows in succession whose errors end the reading of a table. The cause is then hardly in their values.
-const FAILING_ROWS: usize = 100;
-
-/// As for `pg_dump`, a query then fails if a policy could hide rows.
-const WITHOUT_POLICIES: &str = "SET LOCAL row_security = off";
-
-fn io_error(fault: Fault) -> io::Error {
-    io::Error::other(fault.detail)
-}
-
-fn unreadable(name: &DatabaseName, fault: Fault) -> Fault {
-    let detail = format!("cannot read {}: {}", name.shown, fault.detail);
-    Fault::new(fault.kind, detail).caused_by(&fault)
-}
 
 /// Returns the source of a database, after it has found the table there.
 pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Source, Fault> {
@@ -78,24 +65,6 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
         table_address,
         ..source_of(name, access, query.map_err(cannot)?)
     })
-}
-
-fn geometry_columns_of<'a>(name: &'a DatabaseName, options: &'a FileOptions) -> &'a [String] {
-    if options.geometry_columns.is_empty() {
-        name.geometry_column.as_slice()
-    } else {
-        &options.geometry_columns
-    }
-}
-
-/// Returns the table that the options or the name of the database give, with its schema if they give
-/// one.
-fn layer_of(name: &DatabaseName, options: &FileOptions) -> Option<String> {
-    let table = options.layer.as_ref().or(name.table.as_ref())?;
-    match options.schema.as_ref().or(name.schema.as_ref()) {
-        Some(schema) if !table.contains('.') => Some(format!("{schema}.{table}")),
-        _ => Some(table.clone()),
-    }
 }
 
 fn source_of(name: &DatabaseName, access: DatabaseAccess, query: TableQuery) -> Source {

@@ -1,17 +1,13 @@
-//! Downloads a URL into a temporary folder, and names the sources of that file after the URL.
+//! Downloads a URL into a temporary folder.
 
-use std::{
-    fmt, io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{fmt, path::Path};
 
 use geoclaim_common::{Fault, Setting, store::Validators, task};
 use tempfile::TempDir;
 use url::Url;
 
-use super::{FetchedFile, address};
-use crate::source::{FileOptions, OpenedText, Opening, Source, names::split_layer};
+use super::{FetchedFile, address, fetched::WebDownload};
+use crate::source::{FileOptions, names::split_layer};
 
 /// An address that is not yet downloaded.
 #[derive(Clone)]
@@ -19,16 +15,6 @@ pub struct WebRequest {
     /// The URL as the user has written it.
     text: String,
     options: FileOptions,
-}
-
-/// The whole content of an address. It is deleted after its last source has been read.
-pub struct WebDownload {
-    _folder: TempDir,
-    file: FetchedFile,
-    /// The URL as messages show it.
-    shown: String,
-    /// The options for the file.
-    pub(in crate::source) options: FileOptions,
 }
 
 impl WebRequest {
@@ -188,87 +174,4 @@ async fn fetch(
         address::shown(url.as_str())
     );
     Err(Fault::configuration(detail).about(Setting::CargoFeatures))
-}
-
-/// The text of a source. It keeps the downloaded file from being deleted.
-struct DownloadedText {
-    text: Box<dyn io::Read + Send>,
-    _download: Arc<WebDownload>,
-}
-
-impl io::Read for DownloadedText {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.text.read(buffer)
-    }
-}
-
-impl WebDownload {
-    /// Returns what lets the server say that the file has not changed.
-    pub fn validators(&self) -> Option<&Validators> {
-        self.file.validators.as_ref()
-    }
-
-    pub(in crate::source) fn path(&self) -> &PathBuf {
-        &self.file.path
-    }
-
-    /// Replaces the path of the temporary file in a text by the URL.
-    fn with_url(&self, text: &str) -> String {
-        text.replace(&*self.file.path.to_string_lossy(), &self.shown)
-    }
-
-    /// Replaces the path of the temporary file in an error by the URL.
-    pub(in crate::source) fn named(&self, fault: Fault) -> Fault {
-        Fault::new(fault.kind, self.with_url(&fault.detail)).caused_by(&fault)
-    }
-
-    /// Names a source of the downloaded file after the URL, and keeps the file for it. Other
-    /// sources stay as they are.
-    pub(in crate::source) fn adopt(self: &Arc<Self>, source: Source) -> Source {
-        let name = self.with_url(&source.name);
-        if name == source.name {
-            return source;
-        }
-
-        let download = Arc::clone(self);
-        let open_file = source.open;
-        Source {
-            name,
-            open: Arc::new(move |opening: &Opening| download.open_source(opening, &*open_file)),
-            ..source
-        }
-    }
-
-    /// Opens a source of the file with `open_file`, and adds what the file itself does not show: the
-    /// pagination of the response, and the warnings and object ids of an ArcGIS layer.
-    fn open_source(
-        self: &Arc<Self>,
-        opening: &Opening,
-        open_file: impl FnOnce(&Opening) -> io::Result<OpenedText>,
-    ) -> io::Result<OpenedText> {
-        if self.options.accepts_page {
-            opening.notes.accept_pages();
-        } else if let Some(page) = &self.file.page {
-            opening.notes.add_response(page.clone());
-        }
-        if let Some(layer) = &self.file.service {
-            layer
-                .open(&self.options, opening)
-                .map_err(io::Error::other)?;
-        }
-
-        let mut opened = open_file(opening)
-            .map_err(|error| io::Error::new(error.kind(), self.with_url(&error.to_string())))?;
-        if let Some(layer) = &self.file.service
-            && let Some(table) = &mut opened.table
-        {
-            table.key.object_ids = Some(Arc::clone(&layer.object_ids));
-        }
-
-        let text = Box::new(DownloadedText {
-            text: opened.text,
-            _download: Arc::clone(self),
-        });
-        Ok(OpenedText { text, ..opened })
-    }
 }

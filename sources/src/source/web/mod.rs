@@ -26,6 +26,7 @@ mod esri_query;
 mod esri_service;
 #[cfg(feature = "http")]
 mod esri_values;
+mod fetched;
 #[cfg(feature = "http")]
 mod file;
 #[cfg(feature = "http")]
@@ -46,24 +47,8 @@ mod staging;
 #[cfg(feature = "http")]
 mod unpack;
 
-use std::path::PathBuf;
-
-use geoclaim_common::store::Validators;
-
 pub(super) use address::shown;
 pub use address::{advice_for_pages, is_address};
-pub use download::{WebDownload, WebRequest};
-
-/// The local file with the content of a URL.
-#[derive(Default)]
-#[cfg_attr(not(feature = "http"), allow(dead_code))]
-struct FetchedFile {
-    path: PathBuf,
-    validators: Option<Validators>,
-    /// Encoding that the response names, for a text that is not UTF-8.
-    encoding: Option<String>,
-    /// What the URL and the response headers say about pages; `None` for a service.
-    page: Option<crate::read::ResponsePage>,
-    /// `Some` if the file holds a layer of an ArcGIS service.
-    service: Option<service_layer::ServiceLayer>,
-}
+pub use download::WebRequest;
+use fetched::FetchedFile;
+pub use fetched::WebDownload;

@@ -5,36 +5,20 @@
 use std::{
     io::{self, Read as _},
     sync::Arc,
-    time::Duration,
 };
 
-use geoclaim_common::{Fault, clock::Stopwatch, sort::ScratchFile, values::Cell};
+use geoclaim_common::sort::ScratchFile;
 use parking_lot::Mutex;
 
 use super::{
     super::{access::DatabaseAccess, open},
-    FollowSetback,
     described::{DescribedTable, OTHER_SHAPE},
+    progress::{BatchEnd, BatchProgress},
 };
 use crate::source::{OpenedText, Opening, Source};
 
-/// Time from the first row after which a batch takes no further one. The users' DDL waits for its lock.
-const READING_TIME: Duration = Duration::from_secs(2);
-
 /// Size of the pieces in which the rows go to the spool, in bytes.
 const PIECE_BYTES: u64 = 256 << 10;
-
-/// How the reading of a batch has ended.
-#[derive(Clone)]
-pub(super) enum BatchEnd {
-    /// With its last key. `is_quick` says that twice as many rows would have had time.
-    Whole {
-        is_quick: bool,
-    },
-    /// Its time was up.
-    Cut,
-    Failed(FollowSetback),
-}
 
 /// A row that a batch has read.
 pub struct ReadRow {
@@ -46,24 +30,6 @@ pub struct ReadRow {
 
 /// The rows with some keys.
 pub struct KeyBatch(Arc<BatchProgress>);
-
-/// What a batch has read so far.
-pub(in super::super) struct BatchProgress {
-    described: Arc<DescribedTable>,
-    keys: Vec<Box<str>>,
-    ids: Vec<String>,
-    reading: Mutex<BatchReading>,
-}
-
-#[derive(Default)]
-struct BatchReading {
-    /// Indices of the keys whose rows have come, in ascending order.
-    indices: Vec<usize>,
-    since_first_row: Option<Stopwatch>,
-    end: Option<BatchEnd>,
-    /// Whether the publisher has taken all of these rows.
-    is_delivered: bool,
-}
 
 impl KeyBatch {
     pub(super) fn new(described: &Arc<DescribedTable>, keys: Vec<Box<str>>) -> Self {
@@ -167,45 +133,6 @@ impl BatchProgress {
             batch: Arc::clone(self),
         });
         Ok(rows)
-    }
-
-    /// Notes a row, and returns whether it is wanted. An equal key in another spelling has another id, and the
-    /// next listing finds that.
-    pub(in super::super) fn add(&self, cells: &[Cell<'_>]) -> bool {
-        let id = self.described.key.id_of_row(cells);
-        let mut reading = self.reading.lock();
-        reading.since_first_row.get_or_insert_with(Stopwatch::start);
-        let next = reading.indices.last().map_or(0, |last| last + 1);
-        let index = (next..self.ids.len()).find(|index| self.ids[*index] == id);
-        reading.indices.extend(index);
-        index.is_some()
-    }
-
-    /// Fails if the batch must take no further row.
-    pub(in super::super) fn check_time(&self) -> Result<(), Fault> {
-        let mut reading = self.reading.lock();
-        if reading.elapsed() > READING_TIME && reading.indices.len() < self.keys.len() {
-            reading.end = Some(BatchEnd::Cut);
-            return Err(Fault::unavailable("the time of the batch is up"));
-        }
-        Ok(())
-    }
-
-    /// Takes the result of the statement.
-    pub(in super::super) fn finish(&self, written: Result<(), Fault>) {
-        let mut reading = self.reading.lock();
-        let is_quick = reading.elapsed() < READING_TIME / 2;
-        reading.end.get_or_insert(match written {
-            Ok(()) => BatchEnd::Whole { is_quick },
-            Err(fault) => BatchEnd::Failed(fault.into()),
-        });
-    }
-}
-
-impl BatchReading {
-    fn elapsed(&self) -> Duration {
-        self.since_first_row
-            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 }
 

@@ -11,9 +11,10 @@ use geoclaim_common::{Fault, FaultKind};
 use super::{
     super::FAILING_ROWS,
     FollowSetback, FollowedTable,
-    batch::{BatchEnd, KeyBatch},
+    batch::KeyBatch,
     described::DescribedTable,
     pool::SILENCE,
+    progress::BatchEnd,
     ranges::{DIGEST, RowChanges, RowRanges, keys_of},
     session::ServerState,
 };

@@ -11,76 +11,30 @@ mod described;
 mod key;
 mod list;
 mod pool;
+mod progress;
 mod ranges;
 mod session;
+mod setback;
 mod shape;
 
 use std::{io, sync::Arc};
 
 use geoclaim_common::{Fault, Setting, postgres::Database};
 use parking_lot::Mutex;
-use tokio_postgres::error::SqlState;
 
 use super::{
-    geometry_columns_of, layer_of,
-    relations::{self, Relation},
-    unreadable,
+    address::{TableAddress, geometry_columns_of, layer_of, unreadable},
+    relations,
 };
 use crate::{
     identity::IdRule,
     source::{Source, database::DatabaseName, is_database, streamed_table::StreamedTable},
 };
-pub(super) use batch::BatchProgress;
 pub use batch::{KeyBatch, ReadRow};
 pub use list::{Listing, RowList};
+pub(super) use progress::BatchProgress;
 pub use session::TableSession;
-
-/// Where the rows of a source are.
-pub(in crate::source) struct TableAddress {
-    pub(super) database: Arc<Database>,
-    /// `SCHEMA.TABLE`, without quotes.
-    pub(in crate::source) name: String,
-    pub(super) quoted_name: String,
-    pub(super) geometry_columns: Vec<String>,
-}
-
-impl TableAddress {
-    pub(super) fn new(
-        database: Arc<Database>,
-        relation: &Relation,
-        geometry_columns: &[String],
-    ) -> Arc<Self> {
-        Arc::new(Self {
-            database,
-            name: relation.name(),
-            quoted_name: relation.quoted_name.clone(),
-            geometry_columns: geometry_columns.to_vec(),
-        })
-    }
-}
-
-/// Why a step of a follower has not succeeded.
-#[derive(Clone, Debug)]
-pub enum FollowSetback {
-    /// Another session has locked the table. The step can be tried again soon.
-    Locked,
-    /// The list no longer tells which rows are unchanged, for this reason.
-    Outdated(&'static str),
-    /// The server is not the one that the list is from, so the same marks can stand for other rows.
-    OtherServer,
-    /// Anything else. The list stays valid.
-    Failed(Fault),
-}
-
-impl From<Fault> for FollowSetback {
-    fn from(fault: Fault) -> Self {
-        if fault.sql_state() == Some(SqlState::LOCK_NOT_AVAILABLE.code()) {
-            Self::Locked
-        } else {
-            Self::Failed(fault)
-        }
-    }
-}
+pub use setback::FollowSetback;
 
 /// A table, with the settings by which its rows become features.
 pub struct FollowedTable {
