@@ -43,8 +43,6 @@ pub(super) fn parse(text: &str) -> Result<ConnectionParameters, Fault> {
             // These come from JDBC, and from libpq before version 7.4.
             ("ssl", _) if value == b"true" => require_tls(&mut parameters),
             ("requiressl", _) if value.starts_with(b"1") => require_tls(&mut parameters),
-            // Earlier versions of geoclaim have known only this name.
-            ("keepalives_retries", _) => parameters.set("keepalives_count", value.clone()),
             (_, Some(name)) => parameters.set(name, value.clone()),
             // A password with characters that are not encoded continues in what seems to be a parameter.
             _ if may_be_password || text.matches('@').count() > 1 => {

@@ -1,4 +1,4 @@
-//! What the offsets of a group cannot say: its areas, its topic, where its first run began, and what it has missed.
+//! What the offsets of a group cannot say: its areas, its topic, and what it has missed.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +21,6 @@ pub(super) struct GroupCheckpoint {
     /// Digest of the edges of the areas.
     areas: String,
     clip: bool,
-    /// First offsets of the log when the group began. Nothing uses this member and the next, but
-    /// 0.1.5 cannot read a checkpoint without them.
-    #[serde(default)]
-    log: GroupOffsets,
-    /// Offsets of the snapshot at that time.
-    #[serde(default)]
-    snapshot: GroupOffsets,
     /// Offsets of the group when a run last looked at them. Only on Kafka, which deletes those of an idle group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) committed: GroupOffsets,
@@ -46,8 +39,6 @@ impl GroupCheckpoint {
             topic_id: now.span.id.clone(),
             areas,
             clip,
-            log: now.span.starts(),
-            snapshot: now.manifest.offsets.clone(),
             ..Self::default()
         }
     }
