@@ -1,20 +1,27 @@
 //! HTTP server with three paths. It answers one request per connection at a time, which is enough
 //! for probes.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
+use axum::{
+    Router,
+    body::Body,
+    extract::{Request, State},
+    http::{
+        StatusCode,
+        header::{CONTENT_TYPE, HOST},
+    },
+    middleware::{self, Next},
+    response::{IntoResponse as _, Response},
+    routing::get,
+};
 use geoclaim::PrometheusMetrics;
 use geoclaim_map::live::is_this_machine;
-use http_body_util::Full;
-use hyper::{
-    Method, Request, Response, StatusCode,
-    body::Bytes,
-    body::Incoming,
-    header::{CONTENT_TYPE, HOST},
-    server::conn::http1,
-    service::service_fn,
+use hyper::server::conn::http1;
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{net::TcpListener, sync::Semaphore};
 
 use super::Health;
@@ -37,7 +44,24 @@ pub(super) async fn serve(listener: TcpListener, recorder: PrometheusMetrics, he
     let is_local = listener
         .local_addr()
         .is_ok_and(|address| address.ip().is_loopback());
+    let routes = Router::new()
+        .route("/metrics", get(async move || recorder.render()))
+        .route(
+            "/healthz",
+            get(async |health: State<Arc<Health>>| probe(health.check_alive())),
+        )
+        .route(
+            "/readyz",
+            get(async |health: State<Arc<Health>>| probe(health.check_ready())),
+        )
+        .fallback(get((
+            StatusCode::NOT_FOUND,
+            "see /metrics, /healthz and /readyz\n",
+        )))
+        .layer(middleware::from_fn_with_state(is_local, respond))
+        .with_state(health);
 
+    // `axum::serve` limits neither the number of connections nor their time.
     loop {
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
@@ -47,17 +71,7 @@ pub(super) async fn serve(listener: TcpListener, recorder: PrometheusMetrics, he
             continue;
         };
 
-        let recorder = recorder.clone();
-        let health = Arc::clone(&health);
-        let service = service_fn(move |request| {
-            let response = if is_local && !is_from_this_machine(&request) {
-                refused()
-            } else {
-                respond(&request, &recorder, &health)
-            };
-            async { Ok::<_, Infallible>(response) }
-        });
-
+        let service = TowerToHyperService::new(routes.clone());
         tokio::spawn(async move {
             // Close each connection after one request. Otherwise, idle connections could use up the
             // limit and block the probes.
@@ -71,43 +85,18 @@ pub(super) async fn serve(listener: TcpListener, recorder: PrometheusMetrics, he
     }
 }
 
-/// Returns whether a request names this machine. Otherwise, a web page could read the metrics
-/// through a host name that it points to 127.0.0.1.
-fn is_from_this_machine(request: &Request<Incoming>) -> bool {
-    request
+/// On the loopback address, answers only a request that names this machine. Otherwise, a web page
+/// could read the metrics through a host name that it points to 127.0.0.1.
+async fn respond(State(is_local): State<bool>, request: Request, routes: Next) -> Response {
+    let host = request
         .headers()
         .get(HOST)
-        .and_then(|host| host.to_str().ok())
-        .is_none_or(is_this_machine)
-}
-
-fn refused() -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new("use http://localhost, with the port\n".into()));
-    *response.status_mut() = StatusCode::FORBIDDEN;
-    response
-}
-
-fn respond(
-    request: &Request<Incoming>,
-    recorder: &PrometheusMetrics,
-    health: &Health,
-) -> Response<Full<Bytes>> {
-    let (status, text) = match (request.method(), request.uri().path()) {
-        (&Method::GET | &Method::HEAD, "/metrics") => (StatusCode::OK, recorder.render()),
-        (&Method::GET | &Method::HEAD, "/healthz") => probe(health.check_alive()),
-        (&Method::GET | &Method::HEAD, "/readyz") => probe(health.check_ready()),
-        (&Method::GET | &Method::HEAD, _) => (
-            StatusCode::NOT_FOUND,
-            "see /metrics, /healthz and /readyz\n".to_owned(),
-        ),
-        _ => (StatusCode::METHOD_NOT_ALLOWED, String::new()),
-    };
-
-    let mut response = Response::new(Full::new(text.into()));
-    *response.status_mut() = status;
-    let kind = hyper::header::HeaderValue::from_static(METRICS_TYPE);
-    response.headers_mut().insert(CONTENT_TYPE, kind);
-    response
+        .and_then(|host| host.to_str().ok());
+    if is_local && !host.is_none_or(is_this_machine) {
+        let advice = Body::from("use http://localhost, with the port\n");
+        return (StatusCode::FORBIDDEN, advice).into_response();
+    }
+    ([(CONTENT_TYPE, METRICS_TYPE)], routes.run(request).await).into_response()
 }
 
 fn probe(check: Result<(), String>) -> (StatusCode, String) {

@@ -38,11 +38,7 @@ pub(super) fn text(value: Cell<'_>) -> Option<Cow<'_, str>> {
         Cell::Whole(number) => number.to_string().into(),
         Cell::Real(number) => format!("{number:e}").into(),
         Cell::Decimal(text) | Cell::Text(text) => text,
-        Cell::Bytes(bytes) => {
-            let mut text = br"\x".to_vec();
-            write_hexadecimal(&bytes, &mut text);
-            String::from_utf8(text).unwrap_or_default().into()
-        }
+        Cell::Bytes(bytes) => format!(r"\x{}", hex::encode(bytes)).into(),
         _ => return None,
     })
 }
@@ -64,16 +60,6 @@ pub(super) fn write_text(text: &str, to: &mut Vec<u8>) {
             byte => to.push(byte),
         }
     }
-}
-
-fn write_hexadecimal(bytes: &[u8], to: &mut Vec<u8>) {
-    let digit = |nibble: u8| b"0123456789abcdef"[usize::from(nibble)];
-    to.reserve(2 * bytes.len());
-    to.extend(
-        bytes
-            .iter()
-            .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]),
-    );
 }
 
 /// Appends the columns and the geometry of a row in the format of `COPY`.
@@ -100,7 +86,12 @@ pub(super) fn write_row(
         return Ok(());
     }
     match ewkb(row, shape) {
-        Some(geometry) => write_hexadecimal(&geometry, to),
+        Some(geometry) => {
+            let start = to.len();
+            to.resize(start + 2 * geometry.len(), 0);
+            // It fails only for a slice of another length.
+            let _ = hex::encode_to_slice(geometry, &mut to[start..]);
+        }
         None => to.extend(br"\N"),
     }
     Ok(())
