@@ -20,7 +20,7 @@ struct Zone {
 fn risk_of(event: &RegionEvent) -> Result<Option<i32>, Fault> {
     match event.feature.change {
         FeatureChange::Upsert => Ok(Some(event.feature.properties_as::<Zone>()?.risk)),
-        _ => Ok(None),
+        FeatureChange::Left | FeatureChange::Deleted => Ok(None),
     }
 }
 

@@ -27,7 +27,7 @@
 //!     let feature = event.feature;
 //!     match feature.change {
 //!         FeatureChange::Upsert => println!("upsert {}: {:?}", feature.id, feature.geometry()?),
-//!         _ => println!("delete {}", feature.id), // it was deleted, or has left the areas
+//!         FeatureChange::Left | FeatureChange::Deleted => println!("delete {}", feature.id),
 //!     }
 //!     Ok(())
 //! }); // or world.consume("postgres://localhost/gis")

@@ -12,7 +12,6 @@ use geoclaim_consumer::sink::{Change, ChangeKind, FeatureState, PlainFeature};
 
 /// What has happened to a feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FeatureChange {
     /// The feature is in the areas, with these values.
     Upsert,
