@@ -352,7 +352,7 @@ impl ConsumeJob {
 
     /// For [`Connection::changes`], names the [token](crate::ChangeBatch::token) of the last batch that
     /// the caller has applied. The job then refuses a topic that no longer has that batch, because it
-    /// was recreated or restored from a backup. Other jobs do not use it.
+    /// was recreated or restored from a backup. Other jobs refuse it.
     ///
     /// [`Connection::changes`]: struct.Connection.html#method.changes
     pub fn after(mut self, token: impl Into<String>) -> Self {
@@ -488,29 +488,29 @@ impl ConsumeJob {
         self
     }
 
-    /// Sets the options of a sink `http://…` or `https://…`. Other sinks do not use them.
+    /// Sets the options of a sink `http://…` or `https://…`. Other sinks refuse them.
     pub fn http(mut self, options: crate::sink::HttpOptions) -> Self {
-        self.options.http = options;
+        self.options.http = Some(options);
         self
     }
 
-    /// Sets the options of a sink with clipped copies. Other sinks do not use them.
+    /// Sets the options of a sink with clipped copies. Other sinks refuse them.
     #[cfg(feature = "objects")]
     pub fn copies(mut self, options: crate::sink::CopyOptions) -> Self {
-        self.options.copies = options;
+        self.options.copies = Some(options);
         self
     }
 
     /// Returns whether a sink `kafka:TOPIC` writes envelopes, from which its features can be listed.
     #[cfg(feature = "kafka")]
     fn emits_envelopes(&self) -> bool {
-        self.options.output.emit == crate::sink::Emit::Envelope
+        self.options.output().emit == crate::sink::Emit::Envelope
     }
 
-    /// Sets the options of a sink `kafka:TOPIC`. Other sinks do not use them.
+    /// Sets the options of a sink `kafka:TOPIC`. Other sinks refuse them.
     #[cfg(feature = "kafka")]
     pub fn output(mut self, options: crate::sink::OutputOptions) -> Self {
-        self.options.output = options;
+        self.options.output = Some(options);
         self
     }
 

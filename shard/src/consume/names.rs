@@ -92,7 +92,7 @@ impl ConsumeJob {
                     .matching(self.filter.as_ref())
                     .selected_digests()
                     .collect();
-                let copies = format!("{url} {areas:?} {:?}", self.options.copies.parameters);
+                let copies = format!("{url} {areas:?} {:?}", self.options.copies().parameters);
                 (url, eight_digits(&copies))
             }
             SinkUrl::Http(url) => {

@@ -118,9 +118,7 @@ impl ConsumeJob {
         if state.list.route.is_some() {
             input.fetch_at_once(source);
         }
-        if let Some(token) = &self.token
-            && let GivenSink::Batches(..) = self.sink
-        {
+        if let Some(token) = &self.token {
             crate::changes::check_token(token, &state).await?;
         }
         // With a state, the job never prunes events that the topic still has, so any retention
@@ -255,6 +253,7 @@ impl ConsumeJob {
             )));
         }
 
+        self.check_sink_settings()?;
         let writes_geojson = match self.url() {
             Some(SinkUrl::StandardOutput | SinkUrl::Http(_)) => true,
             #[cfg(feature = "kafka")]
@@ -313,6 +312,33 @@ impl ConsumeJob {
         } else {
             Ok(())
         }
+    }
+
+    /// Refuses the settings that belong to another kind of sink.
+    fn check_sink_settings(&self) -> Result<(), Fault> {
+        let url = self.url();
+        let refuse_setting = |name: &str, owner: &str| {
+            let detail = format!(
+                "cannot use `{name}`: only {owner} takes it; hint: leave it out, or change the sink"
+            );
+            refuse(&detail, Setting::Sink)
+        };
+
+        if self.options.http.is_some() && !matches!(url, Some(SinkUrl::Http(_))) {
+            return refuse_setting("http", "a sink http://…");
+        }
+        #[cfg(feature = "kafka")]
+        if self.options.output.is_some() && !matches!(url, Some(SinkUrl::Topic(_))) {
+            return refuse_setting("output", "a sink kafka:TOPIC");
+        }
+        #[cfg(feature = "objects")]
+        if self.options.copies.is_some() && !matches!(url, Some(SinkUrl::Objects(_))) {
+            return refuse_setting("copies", "a sink in an object store");
+        }
+        if self.token.is_some() && !matches!(self.sink, GivenSink::Batches(..)) {
+            return refuse_setting("after", "the job of `Connection::changes`");
+        }
+        Ok(())
     }
 
     /// Returns whether the job stops at the end of the topic.

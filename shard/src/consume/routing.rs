@@ -125,7 +125,7 @@ impl ConsumeJob {
 
         // A router uses this id until it has partitions. That of a static member lasts, so it ends
         // the transaction that a crash of an earlier release has left open.
-        let chosen_id = self.options.output.transactional_id.clone();
+        let chosen_id = self.options.output().transactional_id;
         let id_prefix = chosen_id
             .is_none()
             .then(|| format!("geoclaim.{group}.{}.", input.name()));
@@ -186,7 +186,7 @@ impl ConsumeJob {
                 store,
                 pattern,
                 group,
-                partitions: self.options.output.regional_partitions,
+                partitions: self.options.output().regional_partitions,
                 notices,
             },
             input,

@@ -20,8 +20,8 @@ impl ConsumeJob {
         let Some(SinkUrl::Http(url)) = self.url() else {
             return Ok(());
         };
-        let options = &self.options.http;
-        let headers = UserHeaders::read(options.header_file.clone(), options.headers.clone())?;
+        let options = self.options.http.clone().unwrap_or_default();
+        let headers = UserHeaders::read(options.header_file, options.headers)?;
         let mut receiver = WebReceiver::new(service_url(url)?, headers, options.timeout)?;
         if !self.has_end() {
             receiver = receiver.outlasting_refusals();

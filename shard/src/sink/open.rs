@@ -24,7 +24,7 @@ use geoclaim_consumer::sink::{DEFAULT_LAYER, LineForm, LineSink, OnLeft, Sink};
 use super::{SinkContext, SinkUrl};
 use crate::notice::{NoticeList, log};
 
-/// Options of the sinks. Each sink uses those that apply to it.
+/// Options of the sinks. Those that the caller has not set are `None`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SinkOptions {
     pub(crate) on_left: OnLeft,
@@ -34,14 +34,24 @@ pub(crate) struct SinkOptions {
     pub(crate) is_read_only: bool,
     /// Whether a sink that writes GeoJSON leaves the coordinates as they were published.
     pub(crate) keeps_crs: bool,
-    pub(crate) http: super::HttpOptions,
+    pub(crate) http: Option<super::HttpOptions>,
     #[cfg(feature = "objects")]
-    pub(crate) copies: super::CopyOptions,
+    pub(crate) copies: Option<super::CopyOptions>,
     #[cfg(feature = "kafka")]
-    pub(crate) output: super::OutputOptions,
+    pub(crate) output: Option<super::OutputOptions>,
 }
 
 impl SinkOptions {
+    #[cfg(feature = "objects")]
+    pub(crate) fn copies(&self) -> super::CopyOptions {
+        self.copies.clone().unwrap_or_default()
+    }
+
+    #[cfg(feature = "kafka")]
+    pub(crate) fn output(&self) -> super::OutputOptions {
+        self.output.clone().unwrap_or_default()
+    }
+
     pub(crate) fn line_form(&self, context: &SinkContext<'_>) -> LineForm {
         LineForm {
             keeps_crs: self.keeps_crs,
@@ -143,11 +153,11 @@ impl SinkUrl {
                 Arc::new(sink.on_left(options.on_left).spool(context.spool))
             }
             #[cfg(feature = "objects")]
-            Self::Objects(url) => Arc::new(options.copies.open(url, context).await?),
+            Self::Objects(url) => Arc::new(options.copies().open(url, context).await?),
             #[cfg(feature = "kafka")]
             Self::Topic(topic) => {
                 let form = options.line_form(&context);
-                Arc::new(options.output.open(topic, form, context).await?)
+                Arc::new(options.output().open(topic, form, context).await?)
             }
             Self::StandardOutput => Arc::new(LineSink::stdout().form(options.line_form(&context))),
             _ => {

@@ -109,10 +109,17 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
             let out = OnNewLine::of_standard_output(output::StandardOutput { is_patient });
             connection.consume_lines(Escaping::new(out))
         }
+        // `args.check` has refused the options of other sinks.
+        #[cfg(feature = "kafka")]
+        sink @ SinkUrl::Topic(_) => connection
+            .consume(sink.clone())
+            .output(args.output.options()),
+        sink @ SinkUrl::Http(_) => connection.consume(sink.clone()).http(args.http.options()),
+        sink @ SinkUrl::Objects(_) => connection
+            .consume(sink.clone())
+            .copies(args.objects.options()),
         sink => connection.consume(sink.clone()),
     };
-    #[cfg(feature = "kafka")]
-    let job = job.output(args.output.options());
 
     Ok(job
         .areas(areas)
@@ -134,9 +141,7 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
         .when(args.accept_expired, ConsumeJob::accept_expired)
         .on_left(args.on_left)
         .given(args.layer.as_ref(), ConsumeJob::layer)
-        .http(args.http.options())
         .concurrent_calls(args.http.concurrent_calls.map_or(1, usize::from))
-        .copies(args.objects.options())
         .settings(args.settings()?)
         .order(args.order)
         .given(args.cache.open()?, ConsumeJob::cache))

@@ -1,4 +1,4 @@
-//! Which job gets which kind.
+//! Which job gets which kind, and which settings it takes.
 
 use std::io;
 
@@ -62,5 +62,41 @@ async fn the_sink_and_the_options_decide_the_kind_of_a_job() {
 
     for (row, (job, kind, has_tracker)) in cases.into_iter().enumerate() {
         assert_eq!(kind_of(job).await, (kind, has_tracker), "row {row}");
+    }
+}
+
+#[test]
+fn a_sink_refuses_the_settings_of_other_sinks() {
+    let topic = Connection::local("data");
+    let jobs = [
+        (None, topic.consume("copy.gpkg")),
+        (None, topic.consume("stdout:")),
+        (None, topic.consume_with(async |_: RegionEvent| Ok(()))),
+        #[cfg(feature = "http")]
+        (Some("http"), topic.consume("http://localhost/changes")),
+        (Some("output"), topic.consume("kafka:region")),
+        (Some("copies"), topic.consume("file:///copies")),
+        (Some("after"), topic.changes("g", AreaSet::world()).0),
+    ];
+
+    for (own_setting, job) in jobs {
+        let with_settings = [
+            ("http", job.clone().http(Default::default())),
+            ("output", job.clone().output(Default::default())),
+            ("copies", job.clone().copies(Default::default())),
+            ("after", job.after("token")),
+        ];
+        for (setting, job) in with_settings {
+            let checked = job.check();
+            if own_setting == Some(setting) {
+                assert_eq!(checked, Ok(()), "{setting}");
+            } else {
+                let detail = checked.unwrap_err().detail;
+                assert!(
+                    detail.starts_with(&format!("cannot use `{setting}`")),
+                    "{detail}"
+                );
+            }
+        }
     }
 }
