@@ -97,11 +97,9 @@ pub struct PublishJob {
     order: EventOrder,
     is_independent: bool,
     event_timeout: Option<Duration>,
-    crs_rule: Option<CrsRule>,
+    /// The name that the caller has given. It can look like a generated one, which `settings` would not show.
     run: Option<String>,
-    id_rule: Option<IdRule>,
-    version_property: Option<String>,
-    event_properties: EventProperties,
+    /// `settings` cannot tell [`Compression::None`] from the default.
     compression: Option<Compression>,
     new_partitions: Option<usize>,
     deleted: Vec<(String, EventMetadata)>,
@@ -152,11 +150,7 @@ impl PublishJob {
             order: EventOrder::default(),
             is_independent: false,
             event_timeout: None,
-            crs_rule: None,
             run: None,
-            id_rule: None,
-            version_property: None,
-            event_properties: EventProperties::default(),
             compression: None,
             new_partitions: None,
             deleted: Vec::new(),
@@ -183,11 +177,6 @@ impl PublishJob {
         self
     }
 
-    /// Is [`run_name`](Self::run_name) under the name of the option `--run`. It does not run the job.
-    pub fn run(self, name: impl Into<String>) -> Self {
-        self.run_name(name)
-    }
-
     /// Takes the id of each feature from a property. Default: its member `id`.
     pub fn id_property(self, name: impl Into<String>) -> Self {
         self.id_rule(IdRule::Property(name.into()))
@@ -200,28 +189,28 @@ impl PublishJob {
 
     /// Sets the source of a feature's id. Default: its member `id`.
     pub fn id_rule(mut self, id_rule: IdRule) -> Self {
-        self.id_rule = Some(id_rule);
+        self.settings.id_rule = id_rule;
         self
     }
 
     /// Takes the id of each event from a property, a string or a number. An event that comes again with
     /// the same id for the same feature changes nothing. Default: the job makes the ids.
     pub fn event_id_property(mut self, name: impl Into<String>) -> Self {
-        self.event_properties.id = Some(name.into());
+        self.settings.event_properties.id = Some(name.into());
         self
     }
 
     /// Takes the version of each feature from a property that grows with each change: an integer, or a
     /// time in RFC 3339 that is at most a day ahead. Default: no versions.
     pub fn version_property(mut self, name: impl Into<String>) -> Self {
-        self.version_property = Some(name.into());
+        self.settings.version_property = Some(name.into());
         self
     }
 
     /// Takes the time of each event from a property: RFC 3339 with an offset, or seconds or
     /// milliseconds since 1970. Default: the time of publishing.
     pub fn time_property(mut self, name: impl Into<String>) -> Self {
-        self.event_properties.time = Some(name.into());
+        self.settings.event_properties.time = Some(name.into());
         self
     }
 
@@ -308,7 +297,7 @@ impl PublishJob {
     /// Sets how the `crs` members in a feed are treated.
     #[doc(hidden)]
     pub fn crs_rule(mut self, rule: CrsRule) -> Self {
-        self.crs_rule = Some(rule);
+        self.settings.crs_rule = Some(rule);
         self
     }
 
@@ -327,11 +316,28 @@ impl PublishJob {
         self
     }
 
-    /// Sets limits, timing and how features are read. The other methods take precedence over the
-    /// fields `run`, `id_rule`, `version_property`, `event_properties`, `crs_rule` and `zstd_level`.
-    /// Default: [`PublishSettings::default`].
+    /// Sets limits, timing and how features are read. Default: [`PublishSettings::default`].
+    ///
+    /// The fields `id_rule`, `version_property`, `event_properties` and `crs_rule` keep the values that an earlier
+    /// call has set. [`run_name`](Self::run_name) and [`compression`](Self::compression) take precedence over `run`
+    /// and `zstd_level`.
     pub fn settings(mut self, settings: PublishSettings) -> Self {
-        self.settings = settings;
+        let earlier = self.settings;
+        self.settings = PublishSettings {
+            version_property: earlier.version_property.or(settings.version_property),
+            event_properties: EventProperties {
+                id: earlier.event_properties.id.or(settings.event_properties.id),
+                time: earlier
+                    .event_properties
+                    .time
+                    .or(settings.event_properties.time),
+            },
+            crs_rule: earlier.crs_rule.or(settings.crs_rule),
+            ..settings
+        };
+        if earlier.id_rule != IdRule::default() {
+            self.settings.id_rule = earlier.id_rule;
+        }
         self
     }
 

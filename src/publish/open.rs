@@ -12,7 +12,7 @@ use geoclaim_common::{
     stream::{EnvelopeWriter, MemoryTopic},
 };
 use geoclaim_producer::{
-    EventOrder, EventProperties, PublishSettings, Publisher, RunHistory,
+    EventOrder, PublishSettings, Publisher, RunHistory,
     identity::{is_named, new_run},
 };
 use geoclaim_shard::plumbing::{CurrentState, NoticeList, WriterEntry, is_dataset, span};
@@ -460,21 +460,6 @@ impl PublishJob {
         let mut settings = self.settings.clone();
         // Two jobs with a copy of the same settings are two runs.
         settings.run = self.named_run().unwrap_or_else(new_run);
-        settings.id_rule = self.id_rule.clone().unwrap_or(settings.id_rule);
-        settings.version_property = self.version_property.clone().or(settings.version_property);
-        settings.crs_rule = self.crs_rule.or(settings.crs_rule);
-        settings.event_properties = EventProperties {
-            id: self
-                .event_properties
-                .id
-                .clone()
-                .or(settings.event_properties.id),
-            time: self
-                .event_properties
-                .time
-                .clone()
-                .or(settings.event_properties.time),
-        };
 
         let configured_compression = settings.zstd_level.map(Compression::Zstd);
         settings.zstd_level = match self

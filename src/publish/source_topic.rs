@@ -154,7 +154,7 @@ impl SourceTopic {
             return Err(cannot(why).about(Setting::GeometryColumns));
         }
 
-        let id_rule = job.id_rule.as_ref().unwrap_or(&job.settings.id_rule);
+        let id_rule = &job.settings.id_rule;
         if *id_rule == IdRule::Index {
             let why = " with the index as the id: the first feature of each record would have the id 0; hint: take the id from a property, or from the content";
             return Err(cannot(why).about(Setting::IdRule));

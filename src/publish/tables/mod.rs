@@ -98,12 +98,9 @@ impl PublishJob {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn tables(
-        mut self,
-        names: impl IntoIterator<Item = impl Into<String>>,
-    ) -> PublishTablesJob {
+    pub fn tables(self, names: impl IntoIterator<Item = impl Into<String>>) -> PublishTablesJob {
         PublishTablesJob {
-            id_rules: vec![self.id_rule.take().unwrap_or(self.settings.id_rule.clone())],
+            id_rules: vec![self.settings.id_rule.clone()],
             job: self,
             tables: names.into_iter().map(Into::into).collect(),
             delete_limits: Vec::new(),
@@ -117,9 +114,6 @@ impl PublishJob {
             input: JobInput::Nothing,
             settings: self.settings.clone(),
             run: self.run.clone(),
-            id_rule: self.id_rule.clone(),
-            version_property: self.version_property.clone(),
-            event_properties: self.event_properties.clone(),
             deleted: self.deleted.clone(),
             writer: self.writer.clone(),
             table_name: None,
@@ -203,7 +197,7 @@ impl PublishTablesJob {
             let mut job = self.job.without_own_input();
             job.connection = connection.for_table(table);
             let [own, general] = id_rules_of(table, &names.aliases, id_rules.iter(), Vec::new())?;
-            job.id_rule = Some(own.or(general).unwrap_or_default());
+            job.settings.id_rule = own.or(general).unwrap_or_default();
             for (limited, limit) in &self.delete_limits {
                 if names.alias_of(limited)? == table {
                     job.delete_limit = *limit;

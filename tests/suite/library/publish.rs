@@ -23,7 +23,7 @@ async fn a_feature_that_returns_to_an_earlier_state_is_applied_again() {
         for (x, applied) in [(1, 1), (2, 1), (1, 1), (1, 0)] {
             let mut job = data.publish(points(&[("a", x)])).settings(settings.clone());
             if let Some(run) = run {
-                job = job.run(run);
+                job = job.run_name(run);
             }
             job.await.unwrap();
             assert_eq!(copy(&data, &file, 10).await.report.applied, applied);
@@ -114,7 +114,7 @@ async fn a_wrong_setting_is_named_and_nothing_is_created() {
             data.publish(points(&[])).settings(small),
             Setting::InlineLimit,
         ),
-        (data.publish(points(&[])).run(""), Setting::Run),
+        (data.publish(points(&[])).run_name(""), Setting::Run),
         (data.delete(["a"]).delete_missing(), Setting::DeleteMissing),
     ] {
         let fault = job.await.unwrap_err();

@@ -29,7 +29,7 @@ async fn an_existing_topic_gets_all_features_until_a_snapshot_and_keeps_its_rete
     };
     let first = Release::of(10);
     for applied in [5, 0] {
-        let published = site.whole(&first).run("n").await.unwrap();
+        let published = site.whole(&first).run_name("n").await.unwrap();
         assert_eq!(published.notices, [Notice::PlainTopic]);
         assert_eq!(published.changes, None);
         assert_eq!(site.assert_copies(&first).await.report.applied, applied);
@@ -40,7 +40,7 @@ async fn an_existing_topic_gets_all_features_until_a_snapshot_and_keeps_its_rete
     let snapshot = site.data.snapshot().await.unwrap();
     assert!(snapshot.complete && snapshot.features == 10, "{snapshot:?}");
     let second = first.edited([0]).without([2]);
-    assert_eq!(site.whole(&second).run("n").await.unwrap().notices, []);
+    assert_eq!(site.whole(&second).run_name("n").await.unwrap().notices, []);
     assert_eq!(site.records(), 22);
     assert_eq!(site.assert_copies(&second).await.report.applied, 1);
     assert_eq!(site.facts().unwrap().retention_ms, Some(WEEK_MS));

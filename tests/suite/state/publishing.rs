@@ -36,7 +36,7 @@ async fn the_last_publish_wins_under_any_run_name() {
         (&first, "n", [2, 4, 14, 0]),
         (&first, "third", [0, 0, 20, 0]),
     ] {
-        let published = site.whole(release).run(run).await.unwrap();
+        let published = site.whole(release).run_name(run).await.unwrap();
         assert_eq!(counts(&published), expected);
         _ = site.assert_copies(release).await;
     }
@@ -174,7 +174,12 @@ async fn a_feed_sends_every_event_also_with_an_equal_body() {
     assert_eq!(site.records(), 3);
     // A new copy loads the state, because the log is so much longer.
     assert_eq!(site.copy().await.report.applied, 1);
-    let again = site.data.publish([event()]).run("nightly").await.unwrap();
+    let again = site
+        .data
+        .publish([event()])
+        .run_name("nightly")
+        .await
+        .unwrap();
     assert_eq!((counts(&again), site.records()), ([0, 0, 1, 0], 3));
 }
 

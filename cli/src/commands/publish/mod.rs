@@ -359,7 +359,7 @@ fn with_event_options(job: PublishJob, events: &EventArgs) -> PublishJob {
         .when(events.patches, PublishJob::patches)
         .when(events.resend, PublishJob::resend)
         .when(events.dry_run, PublishJob::dry_run)
-        .given(events.run.as_ref(), PublishJob::run)
+        .given(events.run.as_ref(), PublishJob::run_name)
         .given(
             events.event_id_property.as_ref(),
             PublishJob::event_id_property,

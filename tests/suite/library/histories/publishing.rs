@@ -63,7 +63,7 @@ impl History {
             HistorySubject::Copy => job,
             HistorySubject::Handler => job.patches(),
         };
-        let job = run.into_iter().fold(job, PublishJob::run);
+        let job = run.into_iter().fold(job, PublishJob::run_name);
         if resends { job.resend() } else { job }
     }
 
