@@ -9,6 +9,7 @@ mod feed;
 mod feed_writer;
 #[cfg(feature = "postgis")]
 mod follow;
+mod kind;
 mod late_deletions;
 #[cfg(feature = "listen")]
 mod listen;
@@ -18,6 +19,7 @@ mod run;
 #[cfg(feature = "kafka")]
 mod source_topic;
 mod tables;
+mod topic;
 mod upkeep;
 mod whole;
 pub(crate) mod writer;

@@ -1,50 +1,22 @@
-//! Checks a publish job, and opens its topic and its store.
+//! Checks a publish job, opens its topic, and builds its publisher.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
-    chunk_table::COORDINATES_LEVEL,
-    envelope::check_id,
-    limits,
-    retention::{add_topic, listed_name},
-    store::{self, Store},
-    stream::{EnvelopeWriter, MemoryTopic},
+    Fault, Setting, chunk_table::COORDINATES_LEVEL, envelope::check_id, limits,
+    plumbing::warn_of_unusable_spool,
 };
 use geoclaim_producer::{
-    EventOrder, PublishSettings, Publisher, RunHistory,
+    EventOrder, PublishSettings,
     identity::{is_named, new_run},
 };
-use geoclaim_shard::plumbing::{CurrentState, NoticeList, WriterEntry, is_dataset, span};
+use geoclaim_shard::plumbing::NoticeList;
 
 use super::{
-    Compression, JobInput, OpenPublish, PublishJob, SourceList,
-    bases::StateBases,
-    changes::{ChangeGate, GateMode},
-    columns::TopicColumns,
-    deletions::Deletions,
-    plain::{self, SentFeatures},
-    run::{PublishParts, PublishWork},
-    whole::WholeInput,
-    writer::{TopicWriter, check_name, not_the_writer},
+    Compression, JobInput, OpenPublish, PublishJob, bases::StateBases, columns::TopicColumns,
+    kind::PublishKind, plain, run::PublishParts, topic::OpenTopic, writer::check_name,
 };
-use crate::{CopyGap, JobFuture, Notice, StateProgress, topics::TopicPlace};
-
-/// Pause between two attempts of an independent feed to open the store.
-const START_PAUSE: Duration = Duration::from_secs(5);
-
-/// Where a job writes.
-pub(super) struct PublishTarget {
-    pub(super) writer: Arc<dyn EnvelopeWriter>,
-    pub(super) store: Store,
-    /// `None` for a dry run whose topic does not exist yet.
-    pub(super) state: Option<CurrentState>,
-    /// Whether the job goes by the state. Otherwise it treats the topic as plain.
-    pub(super) uses_state: bool,
-    pub(super) topic_writer: TopicWriter,
-    /// What the file of the writer had when the job was opened.
-    pub(super) entry: WriterEntry,
-}
+use crate::{JobFuture, Notice};
 
 impl PublishJob {
     /// Checks the settings, and opens the topic and the store. Publishes nothing yet.
@@ -57,197 +29,84 @@ impl PublishJob {
         self.boxed_open().await
     }
 
-    /// Checks the settings, opens the topic and the store, and builds the publisher with what it
-    /// needs to compare, patch and delete.
     #[inline(never)]
-    fn boxed_open(self) -> JobFuture<OpenPublish> {
+    fn boxed_open(mut self) -> JobFuture<OpenPublish> {
         Box::pin(async move {
             self.check()?;
-            let event_timeout = self.checked_event_timeout()?;
-            let mut settings = self.resolved_settings()?;
-            settings.validate(None)?;
-            let connection = &self.connection;
-            let is_local = connection.place().is_local();
-            let notices = self.first_notices();
+            self.checked_event_timeout()?;
+            let settings = self.resolved_settings()?;
+            let (mut topic, entry) =
+                OpenTopic::open(&self, &settings, &self.first_notices()).await?;
+            warn_of_unusable_spool(&settings.spool);
 
-            let has_sources = matches!(self.input, JobInput::Sources(_));
-            let mut run = self.named_run();
-            // Such a job publishes a dataset again, so only its changes need to be sent.
-            let republishes = has_sources && (run.is_some() || is_local || self.deletes_missing);
-            let PublishTarget {
-                writer,
-                store,
-                state,
-                uses_state,
-                topic_writer,
-                entry,
-            } = if self.is_dry_run {
-                self.dry_target().await?
-            } else {
-                self.target(&settings, republishes, &notices).await?
-            };
             // All runs into a local topic share one name, unless the caller gives another.
-            if is_local
-                && run.is_none()
-                && let Some(state) = &state
+            let mut run = self.named_run();
+            if self.connection.place().is_local()
+                && let Some(state) = &topic.state
             {
-                run = Some(format!("local-{}", state.span.id));
+                run.get_or_insert_with(|| format!("local-{}", state.span.id));
             }
-
-            let mut owner = None;
-            if has_sources {
-                owner = topic_writer.owner(&entry);
-            }
-            if let Some(owner) = &owner
-                && !(uses_state && state.as_ref().is_some_and(CurrentState::is_complete))
-            {
-                let why = not_the_writer(
-                    owner,
-                    "the topic has no complete state that shows which are new",
-                );
-                return Err(Fault::configuration(format!(
-                    "cannot publish the input: {why}"
-                )));
-            }
-
-            let mode = GateMode {
-                compares: uses_state && (republishes || self.is_dry_run || owner.is_some()),
-                is_whole: self.deletes_missing,
-                is_judged: self.deletes_missing,
-                is_plain: self.deletes_missing && !uses_state,
-                owner,
-                keeps_ids: settings.event_properties.id.is_some(),
-                resends: self.resends,
-                is_dry_run: self.is_dry_run,
-                follows: false,
-            };
-            if mode.is_whole && mode.keeps_ids && !uses_state {
-                tracing::warn!(
-                    "the topic keeps no state, so copies ignore a deleted row that returns with its old event id; publish without event ids, or give the topic a state"
-                );
-            }
-            geoclaim_common::plumbing::warn_of_unusable_spool(&settings.spool);
-            let progress = StateProgress::default().in_spool(&settings.spool);
-            let mut compared_state = None;
-            if mode.reads_state() {
-                compared_state = state.clone();
-            }
-            let mut gate = None;
-            if has_sources && (uses_state || mode.is_plain) {
-                gate = Some(Arc::new(ChangeGate::new(
-                    mode,
-                    progress.clone(),
-                    notices.clone(),
-                )?));
-            }
-
-            let makes_patches =
-                self.makes_patches && !self.is_dry_run && !matches!(self.input, JobInput::Nothing);
-            let (bases, finder) = if makes_patches {
-                state
-                    .clone()
-                    .map(|state| StateBases::new(state, &settings.spool))
-                    .unzip()
-            } else {
-                (None, None)
-            };
-            // Patches can use the records of a plain topic. From here on, `None` means a plain
-            // topic.
-            let state = if uses_state { state } else { None };
+            topic.settings.run = run.clone().unwrap_or(settings.run);
+            let topic = Arc::new(topic);
 
             // A whole input stores its choice only when it is accepted.
             let stores_early = !self.deletes_missing && !self.is_dry_run;
-            let columns = TopicColumns::new(&self, &topic_writer, &entry, stores_early);
-            let work = match self.input {
-                JobInput::Sources(sources)
-                    if self.deletes_missing && !self.accepts_row_security =>
-                {
-                    // Rows that row-level security hides would be deleted, so such a table is
-                    // refused.
-                    PublishWork::Sources(SourceList::new(sources.map(crate::Source::with_all_rows)))
-                }
-                JobInput::Sources(sources) => PublishWork::Sources(sources),
-                JobInput::Feed(events) => PublishWork::Feed(events, event_timeout),
-                JobInput::Nothing => PublishWork::Sources(SourceList::new(std::iter::empty())),
-                #[cfg(feature = "kafka")]
-                JobInput::Topic(source) => {
-                    let opened = source.open(connection, writer.topic().max_record_bytes);
-                    let opened = opened.await?;
-                    topic_writer.enter().await?;
-                    PublishWork::Topic(Box::new(opened))
-                }
-            };
-            let history = match &run {
-                Some(run) if has_sources && !uses_state => {
-                    plain::history(connection, &store, run).await?
-                }
-                _ => RunHistory::new(&settings.run),
-            };
-            settings.run = run.unwrap_or(settings.run);
-
-            let mut named_ids = self.deleted;
-            named_ids.sort_by(|a, b| a.0.cmp(&b.0));
-            named_ids.dedup();
-            let deletions = Arc::new(Deletions {
-                connection: connection.clone(),
-                store: Arc::clone(&store),
-                writer: SentFeatures::new(writer, self.deletes_missing && !uses_state),
-                form: settings.form,
-                named_ids,
-                state,
-                progress,
-                is_dry_run: self.is_dry_run,
-                limit: self.delete_limit,
-                topic_writer,
-                notices,
-            });
+            let columns = TopicColumns::new(&self, &topic.topic_writer, &entry, stores_early);
+            let has_sources = matches!(self.input, JobInput::Sources(_));
+            let has_input = !matches!(self.input, JobInput::Nothing);
+            self.deleted.sort_by(|a, b| a.0.cmp(&b.0));
+            self.deleted.dedup();
+            let kind = PublishKind::open(&mut self, &topic, &entry, &columns).await?;
 
             let order = if self.is_independent {
                 EventOrder::Feature
             } else {
                 self.order
             };
-            // `target` has registered the topic already, and a dry run stores nothing.
-            let mut publisher = Publisher::builder(store, Arc::clone(&deletions.writer))
-                .settings(settings)
-                .order(order)
-                .history(history)
-                .columns(columns.ledger.clone())
-                .without_registration();
-            if let Some(gate) = &gate {
-                publisher = publisher.gate(Arc::clone(gate) as _);
+            let mut publisher = topic.publisher(order, &columns);
+            if let Some(filter) = kind.filter() {
+                publisher = publisher.change_filter(filter);
             }
-            let mut whole_input = None;
-            if self.deletes_missing
-                && let Some(gate) = &gate
+            if let Some(input) = kind.whole_input() {
+                publisher = publisher.judge(input);
+            }
+            if has_sources
+                && topic.is_plain
+                && let Some(run) = &run
             {
-                let judge = Arc::new(WholeInput::new(
-                    Arc::clone(gate),
-                    Arc::clone(&deletions),
-                    columns.clone(),
-                ));
-                publisher = publisher.judge(Arc::clone(&judge) as _);
-                whole_input = Some(judge);
+                publisher =
+                    publisher.history(plain::history(&topic.connection, &topic.store, run).await?);
             }
-            if let Some(bases) = bases {
+            let mut finder = None;
+            if self.makes_patches
+                && has_input
+                && !self.is_dry_run
+                && let Some(state) = &topic.state
+            {
+                let (bases, base_finder) = StateBases::new(state.clone(), &settings.spool);
                 publisher = publisher.patches_from(Arc::new(bases));
+                finder = Some(base_finder);
             }
+
+            let is_endless = kind.is_endless();
             let parts = PublishParts {
-                finder,
-                deletions,
-                gate,
-                whole_input,
+                topic,
                 columns: columns.clone(),
-                compared_state,
-                takes_turn: self.deletes_missing && !self.is_dry_run,
+                named_deletions: self.deleted,
+                finder,
             };
-            let is_endless = !matches!(work, PublishWork::Sources(_));
-            let opened = OpenPublish::new(publisher, work, parts, self.on_problem)?;
+            let opened = OpenPublish::new(publisher, kind, parts, self.on_problem)?;
             if is_endless {
                 columns.store().await?;
             }
             Ok(opened)
         })
+    }
+
+    /// Returns whether the job publishes a dataset again, so that only its changes need to be sent.
+    pub(super) fn republishes(&self) -> bool {
+        let is_repeated = self.named_run().is_some() || self.connection.place().is_local();
+        matches!(self.input, JobInput::Sources(_)) && (is_repeated || self.deletes_missing)
     }
 
     /// Returns the list for the notices of the job, with those about its connection.
@@ -259,149 +118,6 @@ impl PublishJob {
             notices.give(Notice::LocalStore { directory });
         }
         notices
-    }
-
-    /// Opens the topic and the store. Lets an unused topic keep a state, if its broker deletes no records.
-    /// `republishes` says that the job would compare with a state.
-    pub(super) async fn target(
-        &self,
-        settings: &PublishSettings,
-        republishes: bool,
-        notices: &NoticeList,
-    ) -> Result<PublishTarget, Fault> {
-        let connection = &self.connection;
-        let topic = connection.topic_name();
-        // A lifecycle rule of the bucket would delete the bodies that a state needs for good.
-        let may_keep_state = !CurrentState::has_lifecycle(connection).await;
-        let writer = self
-            .place_of_writer()
-            .writer_of_new(topic, self.new_partitions, may_keep_state)
-            .await?;
-        settings.validate(writer.topic().max_record_bytes)?;
-
-        loop {
-            let opening =
-                self.target_in_store(Arc::clone(&writer), may_keep_state, republishes, notices);
-            match opening.await {
-                // A service outlasts an outage at its start, as it does a later one.
-                Err(fault) if self.is_independent && fault.kind == FaultKind::Unavailable => {
-                    tracing::warn!(cause = fault.one_line(), "cannot start yet; trying again");
-                    tokio::time::sleep(START_PAUSE).await;
-                }
-                target => return target,
-            }
-        }
-    }
-
-    /// Opens the store, checks the writer of the topic, and finds its state.
-    async fn target_in_store(
-        &self,
-        writer: Arc<dyn EnvelopeWriter>,
-        may_keep_state: bool,
-        republishes: bool,
-        notices: &NoticeList,
-    ) -> Result<PublishTarget, Fault> {
-        let connection = &self.connection;
-        let topic = connection.topic_name();
-        let properties = writer.topic();
-        let store = connection.writable_store().await?;
-        if is_dataset(&store, topic).await? {
-            let detail = format!(
-                "cannot publish to {topic}: it is a dataset, which only push changes; hint: push the whole table, or choose another topic"
-            );
-            return Err(Fault::configuration(detail).about(Setting::Topic));
-        }
-        let (topic_writer, entry) = TopicWriter::open(self, &store).await?;
-        // Before the history, which marks the run as started.
-        if let Some(name) = &properties.name {
-            add_topic(&store, &listed_name(name, properties.cluster.as_deref())).await?;
-        }
-
-        let mut state = CurrentState::find(connection, &store).await?;
-        #[cfg(feature = "kafka")]
-        geoclaim_shard::plumbing::check_unrouted(&state).await?;
-        if may_keep_state {
-            state = state.begin().await?;
-        }
-        if may_keep_state && self.deletes_missing && state.is_lost() {
-            let detail = format!("cannot delete missing features: {}", CopyGap::LostSnapshots);
-            return Err(Fault::new(FaultKind::Missing, detail).about(Setting::Store));
-        }
-        // A whole input enters its name when it is accepted.
-        let is_part_of_table = connection.table().is_some() && !self.deletes_missing;
-        if is_part_of_table || matches!(self.input, JobInput::Feed(_)) {
-            topic_writer.enter().await?;
-        }
-        let uses_state = may_keep_state && state.is_kept();
-        #[cfg(feature = "kafka")]
-        if uses_state
-            && self.deletes_missing
-            && let Some(kafka) = connection.place().kafka()
-        {
-            kafka.keep_own_records(topic, &self.settings.spool);
-        }
-        if !uses_state && !state.span.is_compacted {
-            if matches!(self.input, JobInput::Feed(_)) {
-                notices.give(Notice::FeedWithoutState);
-            } else if may_keep_state && republishes {
-                notices.give(Notice::PlainTopic);
-            }
-        }
-
-        Ok(PublishTarget {
-            uses_state,
-            state: Some(state),
-            writer,
-            store,
-            topic_writer,
-            entry,
-        })
-    }
-
-    /// Returns the place of the topic, with the properties that the writer of this job needs.
-    fn place_of_writer(&self) -> TopicPlace {
-        let place = self.connection.place();
-        #[cfg(feature = "kafka")]
-        if self.is_independent
-            && let Some(kafka) = place.kafka()
-        {
-            let timeout = self.event_timeout.unwrap_or(Self::EVENT_TIMEOUT);
-            return TopicPlace::Kafka(super::feed_writer::settings_of(kafka.clone(), timeout));
-        }
-        place.clone()
-    }
-
-    /// Finds the state for a dry run. The records of a plain topic stand in for it.
-    async fn dry_target(&self) -> Result<PublishTarget, Fault> {
-        let connection = &self.connection;
-        let may_create_topic = connection.place().is_local() || self.new_partitions.is_some();
-        let (store, state) = if may_create_topic
-            && !connection
-                .place()
-                .has_topic(connection.topic_name())
-                .await?
-        {
-            // The real run would create the topic, so the input is compared with nothing.
-            (store::open("memory://")?, None)
-        } else {
-            // First, so that the error names a missing topic, and not its missing store.
-            span(connection).await?;
-            let store = connection.readable_store().await?;
-            let state = CurrentState::find(connection, &store).await?;
-            #[cfg(feature = "kafka")]
-            geoclaim_shard::plumbing::check_unrouted(&state).await?;
-            (store, Some(state))
-        };
-
-        let (topic_writer, entry) = TopicWriter::open(self, &store).await?;
-        Ok(PublishTarget {
-            topic_writer,
-            entry,
-            writer: Arc::new(MemoryTopic::new()),
-            store,
-            state,
-            uses_state: true,
-        })
     }
 
     /// Checks that the settings fit together, before any request.
@@ -455,7 +171,7 @@ impl PublishJob {
             .or_else(|| is_named(&self.settings.run).then(|| self.settings.run.clone()))
     }
 
-    /// Returns the settings with those of the methods and of the connection.
+    /// Returns the settings with those of the methods and of the connection, if they are valid.
     pub(super) fn resolved_settings(&self) -> Result<PublishSettings, Fault> {
         let mut settings = self.settings.clone();
         // Two jobs with a copy of the same settings are two runs.
@@ -478,6 +194,7 @@ impl PublishJob {
         if let Some(kafka) = self.connection.place().kafka() {
             settings.delivery_timeout = Some(kafka.delivery_timeout()?);
         }
+        settings.validate(None)?;
         Ok(settings)
     }
 }

@@ -11,53 +11,39 @@ use std::{
 use futures_util::{FutureExt as _, future::Shared};
 use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
 use geoclaim_producer::{
-    Problem, ProblemKind, PublishCounters, PublishReport, Publisher, PublisherBuilder,
-    publish::feed::{FeedEvent, FeedInput},
+    EventMetadata, Problem, ProblemKind, PublishCounters, PublishReport, Publisher,
+    PublisherBuilder,
+    publish::feed::FeedInput,
     read::{InputNote, InputNotes},
 };
 use geoclaim_shard::plumbing::{
-    CurrentState, InputSameness, NoticeList, Shutdown, SnapshotRule, Turn, Upkeep,
-    run_until_refused,
+    InputSameness, NoticeList, Shutdown, SnapshotRule, Turn, run_until_refused,
 };
 use serde::Serialize;
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use super::{
-    ChangeCounts, SourceList,
+    ChangeCounts,
     bases::BaseFinder,
-    changes::ChangeGate,
+    changes::StateFilter,
     columns::TopicColumns,
-    deletions::{DeletionTally, Deletions},
+    deletions::{DeletionTally, delete_named},
+    kind::PublishKind,
+    topic::OpenTopic,
     upkeep::{confirm, keep_regularly},
-    whole::WholeInput,
 };
 use crate::{JobFuture, Notice, StateProgress, base::ProblemHandler};
 
 /// Time between two looks for new notes about an input that may never end.
 const NOTE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Opened input of a job.
-pub(super) enum PublishWork {
-    Sources(SourceList),
-    /// The events, and the time for each if they are independent.
-    Feed(tokio::sync::mpsc::Receiver<FeedEvent>, Option<Duration>),
-    #[cfg(feature = "kafka")]
-    Topic(Box<super::source_topic::OpenSourceTopic>),
-}
-
-/// What a job needs besides its publisher and its input.
+/// What a job of any kind needs besides its publisher.
 pub(super) struct PublishParts {
-    pub(super) deletions: Arc<Deletions>,
-    pub(super) gate: Option<Arc<ChangeGate>>,
-    /// `None` unless the job deletes missing features.
-    pub(super) whole_input: Option<Arc<WholeInput>>,
+    pub(super) topic: Arc<OpenTopic>,
     pub(super) columns: TopicColumns,
-    /// What the gate reads. For a plain topic, its records stand in for a state.
-    pub(super) compared_state: Option<CurrentState>,
+    pub(super) named_deletions: Vec<(String, EventMetadata)>,
     /// `None` if the job makes no patches.
     pub(super) finder: Option<BaseFinder>,
-    /// Whether other publishers of the whole dataset must wait for this one.
-    pub(super) takes_turn: bool,
 }
 
 /// Result of a publish job.
@@ -115,7 +101,7 @@ struct PublishState {
     /// Report of the publisher, once it has read its input.
     report: OnceLock<PublishReport>,
     deleted: DeletionTally,
-    gate: Option<Arc<ChangeGate>>,
+    filter: Option<Arc<StateFilter>>,
     progress: StateProgress,
     notices: NoticeList,
 }
@@ -123,7 +109,7 @@ struct PublishState {
 impl PublishState {
     /// Gives the notes about the input, also after an error. Then logs and keeps the report.
     fn end_input(&self, report: Result<PublishReport, Fault>) -> Result<&PublishReport, Fault> {
-        let counts = self.gate.as_ref().and_then(|gate| gate.counts());
+        let counts = self.filter.as_ref().and_then(|filter| filter.counts());
         // If the input is the same as before, an earlier run has given its warnings.
         let is_same = report.as_ref().is_ok_and(|report| report.rejected == 0)
             && counts.is_some_and(|counts| {
@@ -178,12 +164,12 @@ impl PublishStatus {
             .cloned()
             .unwrap_or_else(|| state.counters.report(&state.run, seconds));
         let deleted_ids = state.deleted.first_missing.get();
-        let gate = state.gate.as_ref();
-        let first = gate.map(|gate| gate.first_changes.lock().clone());
+        let filter = state.filter.as_ref();
+        let first = filter.map(|filter| filter.first_changes.lock().clone());
         let first = first.unwrap_or_default();
         Published {
             report: PublishReport { seconds, ..report },
-            changes: gate.and_then(|gate| gate.counts()),
+            changes: filter.and_then(|filter| filter.counts()),
             deleted: state.deleted.count.load(Ordering::Relaxed),
             deleted_ids: deleted_ids.cloned().unwrap_or_default(),
             added_ids: first.added,
@@ -215,7 +201,7 @@ impl PublishStatus {
 #[must_use = "a job does nothing until `run_until` is called"]
 pub struct OpenPublish {
     publisher: Publisher,
-    work: PublishWork,
+    pub(super) kind: PublishKind,
     parts: PublishParts,
     status: PublishStatus,
     /// First problem, if the caller has no function for problems.
@@ -225,13 +211,13 @@ pub struct OpenPublish {
 impl OpenPublish {
     pub(super) fn new(
         publisher: PublisherBuilder,
-        work: PublishWork,
+        kind: PublishKind,
         parts: PublishParts,
         on_problem: Option<ProblemHandler>,
     ) -> Result<Self, Fault> {
         let unhandled = Arc::new(OnceLock::new());
         let first = Arc::clone(&unhandled);
-        let is_independent = matches!(work, PublishWork::Feed(_, Some(_)));
+        let is_independent = matches!(kind, PublishKind::Feed(_, Some(_)));
         let publisher = publisher
             .on_problem(move |problem| match &on_problem {
                 Some(on_problem) => on_problem(problem),
@@ -252,13 +238,13 @@ impl OpenPublish {
             input_notes: publisher.notes(),
             report: OnceLock::new(),
             deleted: DeletionTally::default(),
-            gate: parts.gate.clone(),
-            progress: parts.deletions.progress.clone(),
-            notices: parts.deletions.notices.clone(),
+            filter: kind.filter(),
+            progress: parts.topic.progress.clone(),
+            notices: parts.topic.notices.clone(),
         }));
         Ok(Self {
             publisher,
-            work,
+            kind,
             parts,
             status,
             unhandled,
@@ -282,7 +268,7 @@ impl OpenPublish {
     /// - [`FaultKind::Configuration`] if the topic has another writer by now.
     /// - [`FaultKind::Mismatch`] if the state of the topic differs from a whole dataset at the end.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
-        let connection = self.parts.deletions.connection.clone();
+        let connection = self.parts.topic.connection.clone();
         run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await
     }
 
@@ -290,18 +276,19 @@ impl OpenPublish {
     fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Published> {
         Box::pin(async move {
             let shutdown = shutdown.shared();
-            let deletions = &self.parts.deletions;
-            let turn = if self.parts.takes_turn {
+            let topic = &self.parts.topic;
+            // Publishers of the whole topic wait for each other.
+            let lease = if matches!(self.kind, PublishKind::Whole(..)) && !topic.is_dry_run {
                 tokio::select! {
                     biased;
-                    turn = Turn::take(&deletions.connection, &deletions.store, &deletions.notices) => turn?,
+                    lease = Turn::take(&topic.connection, &topic.store, &topic.notices) => lease?,
                     () = shutdown.clone() => return Ok(self.status.interrupted()),
                 }
             } else {
                 Turn::Free
             };
             // Without optimisation, each level above would copy the large future onto its stack.
-            turn.during(Box::pin(self.run(shutdown))).await
+            lease.during(Box::pin(self.run(shutdown))).await
         })
     }
 
@@ -314,78 +301,82 @@ impl OpenPublish {
             finder_task.spawn(finder.run());
         }
         let parts = &self.parts;
+        let topic = &*parts.topic;
         let status = &*self.status.0;
-        let is_complete = tokio::select! {
-            biased;
-            opened = parts.open_gate() => opened?,
-            () = shutdown.clone() => return Ok(self.status.interrupted()),
-        };
+        let mut is_complete = true;
+        if let Some(filter) = &status.filter {
+            is_complete = tokio::select! {
+                biased;
+                is_complete = filter.read_state_of(topic) => is_complete?,
+                () = shutdown.clone() => return Ok(self.status.interrupted()),
+            };
+        }
         tracing::info!(
-            topic = parts.deletions.connection.topic_name(),
+            topic = topic.connection.topic_name(),
             run = status.run,
             "reading the input"
         );
 
-        let upkeep = parts.upkeep();
-        let is_live = !matches!(self.work, PublishWork::Sources(_));
+        let upkeep = (!topic.is_plain && !topic.is_dry_run).then(|| topic.upkeep());
+        let whole_input = self.kind.whole_input();
+        let is_endless = self.kind.is_endless();
         let publishing = async {
             // A local directory must not be cleaned while new envelopes can refer to any body.
             #[cfg(feature = "gpkg")]
-            let _publisher_lock = if parts.deletions.is_dry_run {
+            let _publisher_lock = if topic.is_dry_run {
                 None
             } else {
-                geoclaim_shard::plumbing::PublisherLock::share(&parts.deletions.connection).await?
+                geoclaim_shard::plumbing::PublisherLock::share(&topic.connection).await?
             };
-            match self.work {
-                PublishWork::Sources(sources) => {
+            match self.kind {
+                PublishKind::Unfiltered(sources)
+                | PublishKind::Part(sources, _)
+                | PublishKind::Whole(sources, _) => {
                     self.publisher.run_until(sources, shutdown.clone()).await
                 }
-                PublishWork::Feed(events, event_timeout) => {
+                PublishKind::Feed(events, event_timeout) => {
                     let feed = FeedInput {
                         events,
                         deleted: Arc::clone(&status.deleted.count),
-                        has_histories: parts.deletions.state.is_none(),
+                        has_histories: topic.is_plain,
                         event_timeout,
                     };
                     self.publisher.run_feed(feed, shutdown.clone()).await
                 }
                 #[cfg(feature = "kafka")]
-                PublishWork::Topic(topic) => {
-                    let notices = &parts.deletions.notices;
-                    topic
-                        .publish(self.publisher, notices, shutdown.clone())
+                PublishKind::FromTopic(source) => {
+                    source
+                        .publish(self.publisher, &topic.notices, shutdown.clone())
                         .await
                 }
             }
         };
-        // The job of a whole dataset, which takes the turn, writes its snapshot only at the end.
+        // A whole input gets its snapshot only at the end.
         let snapshots = async {
-            if !parts.takes_turn
-                && let Some(upkeep) = &upkeep
-            {
-                keep_regularly(upkeep, SnapshotRule::Feed, &Semaphore::new(1)).await
-            } else {
-                std::future::pending().await
+            match (&upkeep, &whole_input) {
+                (Some(upkeep), None) => {
+                    keep_regularly(upkeep, SnapshotRule::Feed, &Semaphore::new(1)).await
+                }
+                _ => std::future::pending().await,
             }
         };
         let report = tokio::select! {
             report = publishing => report,
             never = snapshots => match never {},
-            never = status.give_new_notes(), if is_live => match never {},
-            never = parts.report_new_columns(), if parts.whole_input.is_none() => match never {},
-            refusal = parts.deletions.topic_writer.replaced() => Err(refusal),
+            never = status.give_new_notes(), if is_endless => match never {},
+            never = parts.report_new_columns(), if whole_input.is_none() => match never {},
+            refusal = topic.topic_writer.replaced() => Err(refusal),
         };
         drop(finder_task);
         parts.columns.report(&status.notices);
 
         let report = status.end_input(report)?;
         let missing_pages = status.input_notes.missing_pages(report.repeated_ids);
-        let gate = parts.gate.as_deref();
-        if let Some(gate) = gate {
-            gate.report_hidden().await;
+        if let Some(filter) = &status.filter {
+            filter.report_hidden().await;
         }
 
-        let deletion_result = if let Some(input) = &parts.whole_input {
+        let mut deletion_result = if let Some(input) = &whole_input {
             input
                 .publish_deletions(report, missing_pages, &status.deleted)
                 .await
@@ -393,9 +384,7 @@ impl OpenPublish {
             if let Some(cause) = missing_pages {
                 status.notices.give(Notice::MissingPages { cause });
             }
-            parts
-                .deletions
-                .delete_named(&status.deleted)
+            delete_named(topic, &parts.named_deletions, &status.deleted)
                 .await
                 .map(drop)
         };
@@ -404,47 +393,37 @@ impl OpenPublish {
             tracing::info!(events = deletions, "published the deletions");
         }
 
-        let upkeep = if deletion_result.is_ok() && !report.interrupted {
-            upkeep
-        } else {
-            None
-        };
-        // Only the job of a whole dataset still needs its gate, to compare the state with the input.
-        if !parts.takes_turn
-            && let Some(gate) = gate
-        {
-            gate.close().await;
-        }
+        let upkeep = upkeep.filter(|_| deletion_result.is_ok() && !report.interrupted);
         // A job that has sent nothing has just found the state equal to its input.
-        let has_sent = report.published + status.deleted.count.load(Ordering::Relaxed) > 0;
-        let upkeep_result = match (upkeep, gate) {
-            (Some(upkeep), Some(gate)) if parts.takes_turn && (has_sent || !is_complete) => {
-                tokio::select! {
-                    result = Box::pin(confirm(&upkeep, gate, gate.mode.resends || !is_complete)) => result,
-                    () = shutdown => return Ok(self.status.interrupted()),
-                }
+        let is_confirmed = is_complete && report.published + deletions == 0;
+        if !is_confirmed
+            && let Some(input) = &whole_input
+            && let Some(upkeep) = &upkeep
+        {
+            let has_sent_all = input.filter.resends || !is_complete;
+            let result = tokio::select! {
+                result = Box::pin(confirm(upkeep, &input.filter, has_sent_all)) => result,
+                () = shutdown => return Ok(self.status.interrupted()),
+            };
+            input.filter.close().await;
+            result?;
+        } else {
+            if let Some(filter) = &status.filter {
+                filter.close().await;
             }
-            (Some(upkeep), _) => {
+            if let Some(upkeep) = &upkeep {
                 if !is_complete {
                     status.notices.give(Notice::IncompleteState);
                 }
                 tokio::select! {
-                    () = upkeep.keep() => Ok(()),
-                    () = shutdown => Ok(()),
+                    () = upkeep.keep() => {}
+                    () = shutdown => {}
                 }
             }
-            (None, _) => Ok(()),
-        };
-        if parts.takes_turn
-            && let Some(gate) = gate
-        {
-            gate.close().await;
         }
-        upkeep_result?;
-        let deletion_result = match gate {
-            Some(gate) => deletion_result.and(gate.check_corrections().await),
-            None => deletion_result,
-        };
+        if let Some(input) = &whole_input {
+            deletion_result = deletion_result.and(input.filter.check_corrections().await);
+        }
 
         // `Malformed` can merely say that not all was published, which the first problem explains.
         match (self.unhandled.get(), deletion_result) {
@@ -460,35 +439,8 @@ impl PublishParts {
     async fn report_new_columns(&self) -> Infallible {
         loop {
             tokio::time::sleep(NOTE_INTERVAL).await;
-            self.columns.report(&self.deletions.notices);
+            self.columns.report(&self.topic.notices);
         }
-    }
-
-    /// Lets the gate read the state. Returns `false` if it compares with an incomplete one.
-    async fn open_gate(&self) -> Result<bool, Fault> {
-        let Some(gate) = &self.gate else {
-            return Ok(true);
-        };
-        let mut state = None;
-        if let Some(earlier) = &self.compared_state {
-            // The job may have waited since it was opened.
-            let now = earlier.again().await?;
-            // A lifecycle rule of the bucket may have deleted the snapshots of a plain topic.
-            state = Some(if gate.mode.is_plain {
-                now.without_snapshot()
-            } else {
-                now
-            });
-        }
-        gate.open(state).await
-    }
-
-    fn upkeep(&self) -> Option<Upkeep> {
-        let deletions = &self.deletions;
-        if deletions.state.is_none() || deletions.is_dry_run {
-            return None;
-        }
-        Some(deletions.upkeep())
     }
 }
 

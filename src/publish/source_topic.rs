@@ -3,6 +3,7 @@
 use geoclaim_common::{
     Fault, Setting,
     kafka::{DEFAULT_MESSAGE_BYTES, KafkaTopic, TransactionalWriter, readable_partitions},
+    stream::EnvelopeWriter as _,
 };
 use geoclaim_producer::{
     EventOrder, IdRule, PublishReport, Publisher, publish::from_topic::FeatureTopic,
@@ -12,7 +13,7 @@ use geoclaim_shard::{
     plumbing::{NoticeList, wait_for_transactions},
 };
 
-use super::{JobInput, PublishJob};
+use super::{JobInput, PublishJob, topic::OpenTopic};
 use crate::topics::blocking;
 
 /// What a local directory cannot do.
@@ -179,12 +180,10 @@ impl SourceTopic {
         Ok(())
     }
 
-    /// Opens the writer. `record_bytes` is the largest record that the target accepts.
-    pub(super) async fn open(
-        self,
-        connection: &Connection,
-        record_bytes: Option<usize>,
-    ) -> Result<OpenSourceTopic, Fault> {
+    /// Opens the writer of the `target`.
+    pub(super) async fn open(self, target: &OpenTopic) -> Result<OpenSourceTopic, Fault> {
+        let connection = &target.connection;
+        let record_bytes = target.writer.topic().max_record_bytes;
         let kafka = connection.place().kafka_to(ACTION)?.clone();
         let target = connection.topic_name().to_owned();
         // A source topic can feed several topics, each with its own group.

@@ -6,7 +6,7 @@ use geoclaim_common::{Fault, FaultKind};
 use geoclaim_shard::plumbing::{CurrentState, SnapshotRule, Upkeep};
 use tokio::sync::Semaphore;
 
-use super::changes::ChangeGate;
+use super::changes::StateFilter;
 
 /// Time between two looks of a running feed at the last snapshot.
 const FEED_INTERVAL: Duration = Duration::from_secs(30);
@@ -49,7 +49,7 @@ pub(super) async fn keep_regularly(
 /// Ends the job of a whole dataset: writes the snapshot, and compares the state with the input.
 pub(super) async fn confirm(
     upkeep: &Upkeep,
-    gate: &ChangeGate,
+    filter: &StateFilter,
     has_sent_all: bool,
 ) -> Result<(), Fault> {
     if has_sent_all {
@@ -59,7 +59,7 @@ pub(super) async fn confirm(
     }
 
     let state = CurrentState::find(&upkeep.connection, &upkeep.store).await?;
-    let result = gate.confirm(state).await;
+    let result = filter.confirm(state).await;
     if matches!(&result, Err(fault) if fault.kind == FaultKind::Mismatch) {
         // Across partitions, timestamps order the records since the last snapshot, so a wrong clock
         // can hide the input. A record always wins over a snapshot, so a new one lets the next run succeed.

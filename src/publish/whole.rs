@@ -11,7 +11,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use geoclaim_common::{Fault, Setting, message::NOTHING_SENT};
 use geoclaim_producer::{
-    PublishReport,
+    EventMetadata, PublishReport,
     history::{read_feature_list, write_feature_list},
     publish::InputJudge,
     read::InputNotes,
@@ -19,10 +19,12 @@ use geoclaim_producer::{
 use geoclaim_shard::plumbing::{DeleteLimit, is_within_limit};
 
 use super::{
-    changes::ChangeGate,
+    PublishJob,
+    changes::StateFilter,
     columns::TopicColumns,
-    deletions::{BATCH, DeletionTally, Deletions},
+    deletions::{BATCH, DeletionTally, delete_missing, delete_named},
     plain,
+    topic::OpenTopic,
 };
 
 /// Number of missing features that a refusal names.
@@ -30,9 +32,12 @@ const NAMED: usize = 3;
 
 /// Input of a job that deletes missing features.
 pub(super) struct WholeInput {
-    gate: Arc<ChangeGate>,
-    deletions: Arc<Deletions>,
+    pub(super) filter: Arc<StateFilter>,
+    topic: Arc<OpenTopic>,
     columns: TopicColumns,
+    limit: DeleteLimit,
+    /// The deletions that the caller has named.
+    named: Vec<(String, EventMetadata)>,
     /// Whether the store has a list of the features of the topic.
     has_list: AtomicBool,
     /// Is set if the input is refused.
@@ -41,14 +46,17 @@ pub(super) struct WholeInput {
 
 impl WholeInput {
     pub(super) fn new(
-        gate: Arc<ChangeGate>,
-        deletions: Arc<Deletions>,
-        columns: TopicColumns,
+        job: &PublishJob,
+        topic: &Arc<OpenTopic>,
+        columns: &TopicColumns,
+        filter: Arc<StateFilter>,
     ) -> Self {
         Self {
-            gate,
-            deletions,
-            columns,
+            filter,
+            topic: Arc::clone(topic),
+            columns: columns.clone(),
+            limit: job.delete_limit,
+            named: job.deleted.clone(),
             has_list: AtomicBool::new(false),
             refusal: OnceLock::new(),
         }
@@ -70,7 +78,7 @@ impl WholeInput {
             return Ok(Some(Fault::malformed(format!("cannot publish {problem}"))));
         }
 
-        let (lost_geometries, ambiguous_id) = self.gate.doubts().await;
+        let (lost_geometries, ambiguous_id) = self.filter.doubts().await;
         let missing_pages = notes.missing_pages(report.repeated_ids);
         if let Some(id) = ambiguous_id {
             let cause = format!("it has different features with the id {id:?}");
@@ -79,7 +87,7 @@ impl WholeInput {
         }
 
         let (missing, existing, examples) = self.count_missing().await?;
-        let limit = self.deletions.limit;
+        let limit = self.limit;
         if is_within_limit(limit, missing + lost_geometries, existing) {
             return Ok(None);
         }
@@ -118,19 +126,14 @@ impl WholeInput {
 
     /// Returns how many features the input lacks, how many the topic has, and the ids of some missing ones.
     async fn count_missing(&self) -> Result<(u64, u64, Vec<String>), Fault> {
-        let deletions = &self.deletions;
+        let topic = &*self.topic;
         // A topic that is plain, or was so once, can have features that only this list knows.
-        let listed_ids =
-            read_feature_list(&deletions.store, deletions.connection.topic_name()).await?;
+        let listed_ids = read_feature_list(&topic.store, topic.connection.topic_name()).await?;
         self.has_list
             .store(!listed_ids.is_empty(), Ordering::Relaxed);
-        let named_ids: BTreeSet<_> = deletions
-            .named_ids
-            .iter()
-            .map(|(id, _)| id.clone())
-            .collect();
+        let named_ids: BTreeSet<_> = self.named.iter().map(|(id, _)| id.clone()).collect();
 
-        let counting = self.gate.with_features(move |features, _| {
+        let counting = self.filter.with_features(move |features, _| {
             listed_ids.iter().try_for_each(|id| features.assume(id))?;
             let (mut missing, existing) = features.count_missing();
             // The caller wants these to go.
@@ -158,21 +161,18 @@ impl WholeInput {
         if let Some(refusal) = self.refusal.get() {
             return Err(refusal.clone());
         }
-        let deletions = &self.deletions;
-        let sent_ids = deletions.writer.take_ids();
+        let topic = &*self.topic;
+        let sent_ids = topic.writer.take_ids();
         // First, so that the features are not also missing.
-        let named_ids = deletions.delete_named(tally).await?;
+        let named_ids = delete_named(topic, &self.named, tally).await?;
         check_whole(report, missing_pages)?;
         // An empty input would delete everything. A limit shows that the caller has considered that. With the
         // default one, an empty table has passed the judgement only if the topic is empty too.
-        if report.read == 0
-            && deletions.limit == DeleteLimit::default()
-            && !self.columns.has_types()
-        {
+        if report.read == 0 && self.limit == DeleteLimit::default() && !self.columns.has_types() {
             return Err(without_features());
         }
 
-        let counting = self.gate.with_features(move |features, _| {
+        let counting = self.filter.with_features(move |features, _| {
             named_ids
                 .iter()
                 .try_for_each(|id| features.meet(id, None).map(drop))?;
@@ -180,26 +180,30 @@ impl WholeInput {
         });
         // The missing ids come in batches, beginning at the cursor 0.
         let mut next = (counting.await? > 0).then_some(0);
-        if next.is_some() && !deletions.is_dry_run {
+        if next.is_some() && !topic.is_dry_run {
             // The topic may have been handed over while the input was sent.
-            deletions.topic_writer.enter().await?;
+            topic.topic_writer.enter().await?;
         }
         while let Some(cursor) = next {
             let (ids, next_cursor) = self
-                .gate
+                .filter
                 .with_features(move |features, _| features.missing(cursor, BATCH))
                 .await?;
             next = next_cursor;
             if sent_ids.is_some() {
-                plain::forget(&deletions.store, &ids).await?;
+                plain::forget(&topic.store, &ids).await?;
             }
-            deletions.delete(ids, tally).await?;
+            delete_missing(topic, ids, tally).await?;
         }
 
         // In a plain topic, the next whole input needs the list. A state takes its place.
-        let topic = deletions.connection.topic_name();
-        if sent_ids.is_some() || (self.has_list.load(Ordering::Relaxed) && !deletions.is_dry_run) {
-            write_feature_list(&deletions.store, topic, &sent_ids.unwrap_or_default()).await?;
+        if sent_ids.is_some() || (self.has_list.load(Ordering::Relaxed) && !topic.is_dry_run) {
+            write_feature_list(
+                &topic.store,
+                topic.connection.topic_name(),
+                &sent_ids.unwrap_or_default(),
+            )
+            .await?;
         }
         Ok(())
     }
@@ -214,16 +218,17 @@ impl InputJudge for WholeInput {
         Box::pin(async move {
             if let Some(refusal) = self.find_refusal(&report, notes).await? {
                 // The missing features can be those of a writer that has come first.
-                self.deletions.topic_writer.check().await?;
+                self.topic.topic_writer.check().await?;
                 self.refusal.get_or_init(|| refusal);
                 return Ok(false);
             }
-            // Only now, because a wrong command must not take the topic from a writer that has no name there yet.
+            // Enter the writer only after the input is accepted. Otherwise a mistaken run could claim a topic whose
+            // real writer has no name there yet.
             let has_features = report.read > report.rejected + report.failed;
             let is_empty_table =
                 report.read == 0 && !report.is_incomplete() && self.columns.has_types();
-            if (has_features || is_empty_table) && !self.deletions.is_dry_run {
-                self.deletions.topic_writer.enter().await?;
+            if (has_features || is_empty_table) && !self.topic.is_dry_run {
+                self.topic.topic_writer.enter().await?;
                 self.columns.store().await?;
             }
             Ok(true)

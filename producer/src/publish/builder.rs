@@ -9,7 +9,7 @@ use geoclaim_sources::plumbing::{ColumnFilter, ColumnLedger};
 use parking_lot::Mutex;
 
 use super::{
-    BodyRoom, EventGate, EventOrder, InputJudge, PatchBases, Patcher, Problem, PublishCounters,
+    ChangeFilter, EventOrder, InputJudge, PatchBases, Patcher, Problem, PublishCounters,
     PublishSettings, Publisher, report::begin_metrics,
 };
 use crate::history::RunHistory;
@@ -32,11 +32,10 @@ impl Publisher {
             writer,
             settings: PublishSettings::default(),
             order: EventOrder::default(),
-            room: None,
             columns: ColumnLedger::default(),
-            filter: None,
+            column_filter: None,
             history: None,
-            gate: None,
+            change_filter: None,
             judge: None,
             patcher: None,
             topic: None,
@@ -71,12 +70,6 @@ impl PublisherBuilder {
         self
     }
 
-    /// Lets the bodies of sources share their memory with those of other publishers. Default: it has its own.
-    pub fn room(mut self, room: Arc<BodyRoom>) -> Self {
-        self.publisher.room = Some(room);
-        self
-    }
-
     /// Sets the choice of columns that the topic remembers. The ledger records the columns of the input.
     pub fn columns(mut self, columns: ColumnLedger) -> Self {
         self.publisher.columns = columns;
@@ -93,13 +86,13 @@ impl PublisherBuilder {
 
     /// Lets a gate identify the events instead of a history, and decide which are sent. Default: none,
     /// and all events are sent.
-    pub fn gate(mut self, gate: Arc<dyn EventGate>) -> Self {
-        self.publisher.gate = Some(gate);
+    pub fn change_filter(mut self, filter: Arc<dyn ChangeFilter>) -> Self {
+        self.publisher.change_filter = Some(filter);
         self
     }
 
     /// Reads all sources before it sends anything, and then asks `judge`. Until then, the events that pass the
-    /// [gate](Self::gate) wait in the spool. Default: each event is sent when it is read.
+    /// [change filter](Self::change_filter) wait in the spool. Default: each event is sent when it is read.
     pub fn judge(mut self, judge: Arc<dyn InputJudge>) -> Self {
         self.publisher.judge = Some(judge);
         self
@@ -155,7 +148,7 @@ impl PublisherBuilder {
         let filter = ColumnFilter::of(&publisher.input_run(), Default::default(), unit).map_err(
             |problem| Fault::configuration(format!("cannot withhold columns: {problem}")),
         )?;
-        publisher.filter = filter.map(|filter| Arc::new(Mutex::new(filter)));
+        publisher.column_filter = filter.map(|filter| Arc::new(Mutex::new(filter)));
 
         let settings = &mut publisher.settings;
         let topic = publisher.writer.topic();

@@ -19,11 +19,11 @@ use geoclaim_common::{
     task::in_task,
     telemetry::metrics,
 };
-use geoclaim_sources::read::ReadProblem;
+use geoclaim_sources::read::{ReadProblem, SourceLocation};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    DRAIN, EventOrder, GateDecision, InputJudge, Publisher,
+    DRAIN, EventOrder, FilterAction, FilterDecision, InputJudge, Publisher, RowOutcome,
     event::{PreparedEvent, UnpublishedEvent},
     feed::FeedInput,
     held::HeldEvents,
@@ -58,6 +58,8 @@ pub(super) struct PublishRun<'a> {
     stop_fault: Option<Fault>,
     /// Whether a shutdown leaves no more time for patches.
     is_stopping: watch::Receiver<bool>,
+    /// Gets the index and the outcome of each row of a batch.
+    pub(super) answer: Option<&'a mut (dyn FnMut(usize, RowOutcome) + Send)>,
 }
 
 /// Event that waits for the result of its record.
@@ -124,6 +126,7 @@ impl<'a> PublishRun<'a> {
             since_acknowledgement: Stopwatch::start(),
             stop_fault: None,
             is_stopping,
+            answer: None,
         }
     }
 
@@ -156,7 +159,7 @@ impl<'a> PublishRun<'a> {
         {
             match event {
                 Ok(event) => {
-                    let Some((event, _)) = self.pass_gate(event, None).await else {
+                    let Some((event, _)) = self.pass_filter(event, None).await else {
                         continue;
                     };
                     let result;
@@ -318,7 +321,7 @@ impl<'a> PublishRun<'a> {
     }
 
     /// Gives an event its id, and returns it if it must be sent. Its body is then stored, or ready for that.
-    async fn pass_gate(
+    async fn pass_filter(
         &mut self,
         mut event: Box<PreparedEvent>,
         mut reply: Option<FeedReply>,
@@ -341,13 +344,14 @@ impl<'a> PublishRun<'a> {
         if !has_own_id && let Some(reply) = &mut reply {
             envelope.event_id = std::mem::take(&mut reply.event_id);
         }
-        let decision = match &publisher.gate {
-            Some(gate) => {
-                gate.decide(envelope, event.text.as_ref(), event.digest)
+        let decision = match &publisher.change_filter {
+            Some(filter) => {
+                filter
+                    .decide(envelope, event.text.as_ref(), event.digest)
                     .await
             }
-            None => Ok(GateDecision {
-                is_sent: true,
+            None => Ok(FilterDecision {
+                action: FilterAction::Send,
                 is_repeated: false,
             }),
         };
@@ -367,9 +371,9 @@ impl<'a> PublishRun<'a> {
         // An event of a feed has its id, and a history would grow without end.
         if reply.is_none()
             && publisher
-                .gate
+                .change_filter
                 .as_ref()
-                .is_none_or(|gate| !gate.names_events())
+                .is_none_or(|filter| !filter.names_events())
         {
             decision.is_repeated = self.assign_event_id(envelope, has_own_id);
         }
@@ -381,11 +385,16 @@ impl<'a> PublishRun<'a> {
                 .repeated_id
                 .get_or_init(|| envelope.feature_id.clone());
         }
-        if !decision.is_sent {
+        if decision.action != FilterAction::Send {
             if let Some(patcher) = &publisher.patcher {
                 patcher.skipped(envelope);
             }
             self.skipped += 1;
+            let outcome = match decision.action {
+                FilterAction::Defer => RowOutcome::Deferred,
+                _ => RowOutcome::Skipped,
+            };
+            self.answer(event.location, outcome);
             return None;
         }
 
@@ -406,7 +415,7 @@ impl<'a> PublishRun<'a> {
     /// checks that body again if the last check expires before the delivery can end.
     async fn send(&mut self, event: Box<PreparedEvent>, reply: Option<FeedReply>) {
         let publisher = self.publisher;
-        let Some((mut event, reply)) = self.pass_gate(event, reply).await else {
+        let Some((mut event, reply)) = self.pass_filter(event, reply).await else {
             return;
         };
         if let Some(body) = event.unstored.take() {
@@ -451,9 +460,19 @@ impl<'a> PublishRun<'a> {
         // Stop the run if the broker has acknowledged nothing for a whole delivery timeout.
         let is_silent = outcome.is_err()
             && self.since_acknowledgement.elapsed() >= self.publisher.settings.delivery();
+        let location = event.sent.location;
         match event.sent.finish(outcome, is_silent) {
-            Ok(()) => self.confirm(event.is_stored, event.reply),
+            Ok(()) => {
+                self.confirm(event.is_stored, event.reply);
+                self.answer(location, RowOutcome::Published);
+            }
             Err(failure) => self.fail(*failure, event.reply),
+        }
+    }
+
+    fn answer(&mut self, location: SourceLocation, outcome: RowOutcome) {
+        if let Some(answer) = &mut self.answer {
+            answer(location.index as usize, outcome);
         }
     }
 
@@ -519,5 +538,6 @@ impl<'a> PublishRun<'a> {
             None => self.failed_features.extend(feature_id),
         }
         self.stop_fault = self.stop_fault.take().or(stop);
+        self.answer(problem.place, RowOutcome::Unpublished(problem));
     }
 }

@@ -17,7 +17,7 @@ pub(super) struct PreparedEvent {
     pub(super) envelope: Envelope,
     /// Result of [`Envelope::encode`], if it is known and the envelope cannot change any more.
     pub(super) encoded: Option<Bytes>,
-    /// Result of [`EventGate::digest`](super::EventGate::digest).
+    /// Result of [`ChangeFilter::digest`](super::ChangeFilter::digest).
     pub(super) digest: Option<i64>,
     /// Whether the source has given the event its id.
     pub(super) has_own_id: bool,

@@ -35,8 +35,8 @@ use super::{
     input::InputItem,
     lanes::{FeatureLanes, ReleasedEvent, in_input_order},
     measure::off_thread,
+    memory::{InputReservation, MemoryBudgets},
     receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
-    room::{BodyRoom, BodyShare},
 };
 use crate::{history::forget_deleted, put::Putter};
 
@@ -94,7 +94,7 @@ struct AdmittedEvent {
 
 /// What such an event says, with its share of the memory.
 pub(super) enum AdmittedContent {
-    Body(Bytes, BodyShare),
+    Body(Bytes, InputReservation),
     Deletion(String, Reservation),
 }
 
@@ -161,7 +161,7 @@ impl FeedInput {
         let deleted = Arc::clone(&self.deleted);
         let queue = self.queue(closing);
 
-        let room = BodyRoom::new(&publisher.settings, publisher.order);
+        let room = MemoryBudgets::new(&publisher.settings, publisher.order);
         let unanswered = (publisher.order == EventOrder::Feature)
             .then(|| Arc::new(Semaphore::new(UNANSWERED_EVENTS)));
         let mut ids = EventIds::default();
@@ -220,7 +220,7 @@ impl FeedContent {
     }
 
     /// Waits until there is room for it, in memory or in the spool.
-    pub(super) async fn admitted(self, room: Arc<BodyRoom>) -> AdmittedContent {
+    pub(super) async fn admitted(self, room: Arc<MemoryBudgets>) -> AdmittedContent {
         let (share, file) = room.reserve(self.length()).await;
         let bytes = match self {
             Self::Body(bytes) => bytes,
@@ -233,7 +233,7 @@ impl FeedContent {
                 return AdmittedContent::Body(spooled, share);
             }
         }
-        AdmittedContent::Body(bytes, BodyShare::Held(share.granted().await))
+        AdmittedContent::Body(bytes, InputReservation::Held(share.granted().await))
     }
 }
 

@@ -21,7 +21,7 @@ use super::{
     identify::IdentifiedEvent,
     input::{BATCH, admit},
     lanes::{FeatureLanes, ReleasedEvent, in_input_order},
-    room::BodyRoom,
+    memory::MemoryBudgets,
 };
 use crate::put::Putter;
 
@@ -89,7 +89,7 @@ impl HeldEvents {
         putter: Arc<Putter>,
         shutdown: impl Future<Output = ()>,
     ) -> impl Stream<Item = ReleasedEvent> {
-        let mut events = self.read_all(BodyRoom::new(&publisher.settings, EventOrder::Input));
+        let mut events = self.read_all(MemoryBudgets::new(&publisher.settings, EventOrder::Input));
         let shared = Arc::new(publisher.clone());
         let events = stream::poll_fn(move |context| events.poll_recv(context))
             .take_until(shutdown)
@@ -114,7 +114,7 @@ impl HeldEvents {
     }
 
     /// Reads the events on a separate thread, each when the memory budget has room for it.
-    fn read_all(mut self, room: Arc<BodyRoom>) -> mpsc::Receiver<Prepared> {
+    fn read_all(mut self, room: Arc<MemoryBudgets>) -> mpsc::Receiver<Prepared> {
         let (sender, receiver) = mpsc::channel(4 * BATCH);
         let runtime = Handle::current();
         let dispatch = tracing::dispatcher::get_default(Clone::clone);
@@ -147,7 +147,7 @@ impl HeldEvents {
     fn read_event(
         &mut self,
         file: &mut ScratchReader,
-        room: &BodyRoom,
+        room: &MemoryBudgets,
         runtime: &Handle,
     ) -> Result<Box<PreparedEvent>, Fault> {
         let [source, index, offset, line, column, lengths @ ..] =

@@ -31,11 +31,11 @@ use super::{
     event::{Prepared, PreparedEvent, UnpublishedEvent},
     feed::{AdmittedContent, FeedEvent, FeedInput, SOURCE},
     identify::IdentifiedEvent,
+    memory::{InputReservation, MemoryBudgets},
     patch::{LONGEST_WAIT, stage::begin_patch},
     receipts::FeedReply,
     record::deliver,
     report::add,
-    room::{BodyRoom, BodyShare},
 };
 use crate::put::{Putter, waits::UploadWaits};
 
@@ -55,7 +55,7 @@ struct FeedAdmission {
     feed: Arc<IndependentFeed>,
     deleted: Arc<AtomicU64>,
     has_histories: bool,
-    room: Arc<BodyRoom>,
+    room: Arc<MemoryBudgets>,
     uploads: Arc<Semaphore>,
     turns: FeatureTurns,
     ids: EventIds,
@@ -94,7 +94,7 @@ impl IndependentFeed {
     ) -> impl Stream<Item = (FeedOutcome, FeedReply)> {
         let settings = &self.publisher.settings;
         let admission = FeedAdmission {
-            room: BodyRoom::new(settings, self.publisher.order),
+            room: MemoryBudgets::new(settings, self.publisher.order),
             uploads: Arc::new(Semaphore::new(settings.concurrency)),
             feed: Arc::new(self),
             deleted: Arc::clone(&input.deleted),
@@ -298,11 +298,11 @@ impl FeedAdmission {
 
 /// Lets a body that waits for its memory give up like one that waits for its place among the uploads.
 fn with_limited_wait(content: AdmittedContent, waits: &Arc<UploadWaits>) -> AdmittedContent {
-    let AdmittedContent::Body(bytes, BodyShare::Requested(request)) = content else {
+    let AdmittedContent::Body(bytes, InputReservation::Requested(request)) = content else {
         return content;
     };
     let request = Arc::clone(waits).in_queue(request);
-    AdmittedContent::Body(bytes, BodyShare::Requested(Box::pin(request)))
+    AdmittedContent::Body(bytes, InputReservation::Requested(Box::pin(request)))
 }
 
 /// Lets only a wrong setting stop the run.

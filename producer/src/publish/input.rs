@@ -5,11 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use geoclaim_common::Spool;
-use geoclaim_sources::read::{InputBody, InputNotes, ReadOptions, ReadProblem};
+use geoclaim_sources::{
+    read::{InputBody, ReadProblem},
+    source::SourceBodies,
+};
 use tokio::{runtime::Handle, sync::mpsc};
 
-use super::room::{BodyRoom, BodyShare};
-use crate::Source;
+use super::{
+    PublishSettings,
+    memory::{InputReservation, MemoryBudgets},
+};
 
 /// Maximum number of bodies in a batch.
 pub(super) const BATCH: usize = 512;
@@ -17,25 +22,24 @@ pub(super) const BATCH: usize = 512;
 /// Body with its share of the memory budget, or a problem.
 pub(super) struct InputItem {
     pub(super) source: Arc<str>,
-    pub(super) item: Result<(InputBody, BodyShare), ReadProblem>,
+    pub(super) item: Result<(InputBody, InputReservation), ReadProblem>,
 }
 
 /// Reads all sources in order, on a separate thread. Takes the next source only when the last one
 /// is read.
 pub(super) fn read_all(
-    sources: impl Iterator<Item = Source> + Send + 'static,
-    options: ReadOptions,
-    notes: InputNotes,
-    room: Arc<BodyRoom>,
+    sources: impl Iterator<Item = SourceBodies> + Send + 'static,
+    settings: &PublishSettings,
+    room: Arc<MemoryBudgets>,
 ) -> mpsc::Receiver<InputItem> {
     let (sender, receiver) = mpsc::channel(4 * BATCH);
-    let spool = options.spool.clone();
+    let spool = settings.read_options().spool;
     let runtime = Handle::current();
 
     tokio::task::spawn_blocking(move || {
         for source in sources {
             let name: Arc<str> = source.name().into();
-            for item in source.bodies(options.clone(), &notes) {
+            for item in source {
                 let item = item.map(|mut body| {
                     let share = runtime.block_on(admit(&mut body.raw.bytes, &room, &spool));
                     (body, share)
@@ -54,7 +58,11 @@ pub(super) fn read_all(
 }
 
 /// Waits until there is room for a body. `spool` says which bodies the reader has put into a file. Blocks.
-pub(super) async fn admit(body: &mut Bytes, room: &BodyRoom, spool: &Spool) -> BodyShare {
+pub(super) async fn admit(
+    body: &mut Bytes,
+    room: &MemoryBudgets,
+    spool: &Spool,
+) -> InputReservation {
     let length = body.len() as u64;
     let (budget, length) = if spool.takes(length) {
         // The body is in a file, so it does not count as memory.
@@ -62,7 +70,7 @@ pub(super) async fn admit(body: &mut Bytes, room: &BodyRoom, spool: &Spool) -> B
     } else if room.may_spool(length) {
         let (share, file) = room.reserve(length).await;
         let Some(spooled) = file.and_then(|file| room.spooled(body, file)) else {
-            return BodyShare::Held(share.granted().await);
+            return InputReservation::Held(share.granted().await);
         };
         *body = spooled;
         return share;
@@ -75,5 +83,5 @@ pub(super) async fn admit(body: &mut Bytes, room: &BodyRoom, spool: &Spool) -> B
     if budget.free_bytes() < length {
         drop(budget.take(budget.all_bytes() / 16).await);
     }
-    BodyShare::Held(budget.take(length).await)
+    InputReservation::Held(budget.take(length).await)
 }

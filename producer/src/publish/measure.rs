@@ -23,11 +23,11 @@ use super::{
     Publisher,
     event::{PreparedEvent, UnpublishedEvent},
     input::{BATCH, InputItem},
+    memory::InputReservation,
     origin::EventOrigin,
     other_members::note_other_members,
     prepare::{HashedBody, prepare_with_facts},
     report::add,
-    room::BodyShare,
 };
 
 /// Maximum size of a body that is measured in a batch. A larger one gets a thread of its own.
@@ -53,7 +53,7 @@ pub(super) enum MeasuredItem {
 }
 
 /// Body with the name of its source, and its share of the memory.
-pub(super) type UnmeasuredBody = (Arc<str>, InputBody, BodyShare);
+pub(super) type UnmeasuredBody = (Arc<str>, InputBody, InputReservation);
 
 /// Event with the body that must be stored first, if any.
 pub(super) type MeasuredEvent =
@@ -90,7 +90,7 @@ impl Publisher {
     pub(super) fn measure_if_small(&self, InputItem { source, item }: InputItem) -> MeasuredItem {
         match item {
             Ok((body, share)) => match (body.raw.bytes.len(), share) {
-                (bytes @ ..=SMALL_BODY_BYTES, BodyShare::Held(share)) => {
+                (bytes @ ..=SMALL_BODY_BYTES, InputReservation::Held(share)) => {
                     MeasuredItem::Done(self.measure(source, body, share), bytes)
                 }
                 (bytes, share) => MeasuredItem::Unmeasured(Box::new((source, body, share)), bytes),
@@ -237,9 +237,9 @@ impl Publisher {
 
         let event = Box::new(PreparedEvent {
             digest: self
-                .gate
+                .change_filter
                 .as_ref()
-                .and_then(|gate| gate.digest(&record.envelope)),
+                .and_then(|filter| filter.digest(&record.envelope)),
             has_own_id: origin.has_own_id(),
             text: record.body.as_ref().map(|body| body.bytes().clone()),
             ..PreparedEvent::new(source, body.raw.place, record.envelope, share, span)

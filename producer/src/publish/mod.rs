@@ -9,24 +9,26 @@
 //! in flight can still arrive. Only `version` then shows which event of the feature is newer.
 //! A feed is the exception: its sender gets the error, and can send the feature again.
 //!
-//! An event enters through `input.rs` or `feed.rs`, and passes `measure.rs`, `store.rs` and `delivery.rs`.
+//! An event enters through `input.rs`, as do the rows of `batch.rs`, or through `feed.rs`, and passes `measure.rs`, `store.rs` and `delivery.rs`.
 //! For a feed, and with [`EventOrder::Feature`], `identify.rs` starts the measuring of a large body,
 //! and the storing. `independent.rs` takes the place of `delivery.rs` for a feed whose events have their own
 //! timeouts. Both end with the steps of `record.rs`. The events of an input that is judged first wait in `held.rs`.
 
+mod batch;
 mod builder;
+mod change_filter;
 mod delivery;
 mod event;
 pub mod feed;
 #[cfg(feature = "kafka")]
 pub mod from_topic;
-mod gate;
 mod held;
 mod identify;
 mod independent;
 mod input;
 mod lanes;
 mod measure;
+mod memory;
 mod missing_ids;
 mod order;
 mod origin;
@@ -36,7 +38,6 @@ mod prepare;
 mod receipts;
 mod record;
 mod report;
-mod room;
 mod settings;
 mod store;
 pub mod table;
@@ -68,14 +69,14 @@ use missing_ids::MissingIds;
 use patch::Patcher;
 
 pub use builder::PublisherBuilder;
-pub use gate::{EventGate, GateDecision, InputJudge};
+pub use change_filter::{ChangeFilter, FilterAction, FilterDecision, InputJudge};
 pub use geoclaim_sources::read::at;
 pub use geoclaim_sources::source::Source;
+pub use memory::MemoryBudgets;
 pub use order::EventOrder;
 pub use patch::{PatchBases, PatchReport};
 pub use prepare::{PreparedRecord, prepare_measured, record_of};
-pub use report::{Problem, ProblemKind, PublishCounters, PublishReport};
-pub use room::BodyRoom;
+pub use report::{Problem, ProblemKind, PublishCounters, PublishReport, RowOutcome};
 pub use settings::PublishSettings;
 
 /// Maximum time to finish the events in flight after a shutdown, or after a fault that stops the
@@ -101,12 +102,10 @@ enum RunInput {
 pub struct Publisher {
     settings: PublishSettings,
     order: EventOrder,
-    /// `None` unless it shares its memory with other publishers.
-    room: Option<Arc<BodyRoom>>,
     /// The choice of columns, and the columns of the input.
     columns: ColumnLedger,
     /// Applies that choice to a feed or a topic, if it withholds anything. A source has its own filter.
-    filter: Option<Arc<Mutex<ColumnFilter>>>,
+    column_filter: Option<Arc<Mutex<ColumnFilter>>>,
     /// Name of the topic, if the writer knows it.
     topic: Option<String>,
     /// Name under which the topic is registered in the store. `None` if it is not registered.
@@ -114,7 +113,7 @@ pub struct Publisher {
     store: Store,
     writer: Arc<dyn EnvelopeWriter>,
     history: Option<RunHistory>,
-    gate: Option<Arc<dyn EventGate>>,
+    change_filter: Option<Arc<dyn ChangeFilter>>,
     judge: Option<Arc<dyn InputJudge>>,
     /// `None` if the publisher makes no patches.
     patcher: Option<Arc<Patcher>>,
@@ -156,7 +155,7 @@ impl Publisher {
 
     /// Lets a feature of a feed or a topic lose what is withheld, as [`ColumnFilter::apply`] does.
     fn withhold(&self, body: &mut InputBody, own_ids: &[&str]) -> Result<(), ReadProblem> {
-        match &self.filter {
+        match &self.column_filter {
             Some(filter) => filter.lock().apply(body, own_ids),
             None => Ok(()),
         }
@@ -204,12 +203,7 @@ impl Publisher {
     where
         S: IntoIterator<Item = Source, IntoIter: Send + 'static>,
     {
-        let run = self.input_run();
-        let input = RunInput::Sources(Box::new(
-            sources
-                .into_iter()
-                .map(move |source| source.in_run(run.clone())),
-        ));
+        let input = RunInput::Sources(Box::new(sources.into_iter()));
         self.run_input(input, shutdown).await
     }
 
@@ -254,11 +248,16 @@ impl Publisher {
         let publishing = async {
             match input {
                 RunInput::Sources(sources) => {
-                    let room = self
-                        .room
-                        .clone()
-                        .unwrap_or_else(|| BodyRoom::new(&self.settings, self.order));
-                    let items = read_all(sources, self.settings.read_options(), self.notes(), room);
+                    let input_run = self.input_run();
+                    let options = self.settings.read_options();
+                    let notes = self.notes();
+                    let opened = sources.map(move |source| {
+                        source
+                            .in_run(input_run.clone())
+                            .bodies(options.clone(), &notes)
+                    });
+                    let budgets = MemoryBudgets::new(&self.settings, self.order);
+                    let items = read_all(opened, &self.settings, budgets);
                     match &self.judge {
                         Some(judge) => run.publish_judged(items, &**judge, shutdown.clone()).await,
                         None => run.publish(items, shutdown.clone()).await,

@@ -33,7 +33,7 @@ pub(super) type BodyWithReceipt = Box<(Body, PutReceipt)>;
 /// Event that waits for the result of its record.
 pub(super) struct AwaitedDelivery {
     source: Arc<str>,
-    location: SourceLocation,
+    pub(super) location: SourceLocation,
     feature_id: String,
     sent: Stopwatch,
     send_span: Span,

@@ -39,6 +39,19 @@ pub enum ProblemKind {
     Failed,
 }
 
+/// What has become of a row of a [batch](super::Publisher::publish_batch).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RowOutcome {
+    /// The broker has acknowledged its event.
+    Published,
+    /// The topic needs no event for it.
+    Skipped,
+    /// It changes its feature, but the change filter does not let that out yet.
+    Deferred,
+    /// It is invalid, or its event has failed.
+    Unpublished(Problem),
+}
+
 impl Problem {
     /// Describes invalid input.
     pub(super) fn invalid(source: &str, location: SourceLocation, problem: String) -> Self {
@@ -110,7 +123,7 @@ pub(super) fn begin_metrics() {
 }
 
 /// Result of a run. `read` is the sum of `published`, `rejected` and `failed`, and of the
-/// features that a [gate](super::EventGate) has held back.
+/// features that a [gate](super::ChangeFilter) has held back.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct PublishReport {
     /// Name of the run. Use it to repeat the run.

@@ -75,12 +75,12 @@ impl Publisher {
         putter: &Putter,
     ) -> Prepared {
         // If the state has the same body, its claim check is reused, which can save compressing.
-        if let Some(gate) = self.gate.clone()
+        if let Some(filter) = self.change_filter.clone()
             && self.settings.zstd_level.is_some()
         {
             let envelope = event.envelope.clone();
             // In a task, because the run does not poll this future while it waits for the gate.
-            let known_claim = in_task(async move { gate.known_claim(envelope).await })
+            let known_claim = in_task(async move { filter.known_claim(envelope).await })
                 .await
                 .map_err(|fault| event.stopped_by(fault))?;
 
@@ -119,9 +119,9 @@ impl Publisher {
         let body = body.map_err(|problem| {
             UnpublishedEvent::of_body(&event.source, &event.span, problem, false)
         })?;
-        if let Some(gate) = self.gate.clone() {
+        if let Some(filter) = self.change_filter.clone() {
             let envelope = event.envelope.clone();
-            let needs_body = in_task(async move { gate.needs_body(envelope).await }).await;
+            let needs_body = in_task(async move { filter.needs_body(envelope).await }).await;
             if !needs_body.map_err(|fault| event.stopped_by(fault))? {
                 event.unstored = Some(Box::new(body));
                 return Ok(event);

@@ -357,6 +357,11 @@ impl SourceBodies {
         Some((rows, bodies))
     }
 
+    /// Returns the name that messages use for the source.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Returns what is known about the table, if the bodies were made from one.
     pub fn table(&self) -> Option<&TableFacts> {
         self.table.as_ref()

@@ -1,15 +1,12 @@
 //! Finds what speaks against a whole input, apart from the features that it lacks: lost geometries, and ids
 //! that stand for different features.
 
-use std::collections::HashSet;
+use geoclaim_common::{Fault, Spool};
+use geoclaim_shard::plumbing::KnownFeatures;
 
-use bytes::Bytes;
-use geoclaim_common::{Envelope, Fault, Spool};
-use geoclaim_shard::plumbing::{Encounter, KnownFeatures};
+use super::{FilterState, MetEvent};
 
-use super::GateState;
-
-/// What a gate has found in a whole input so far.
+/// What a filter has found in a whole input so far.
 pub(super) struct InputDoubts {
     /// Number of features that the state has with a geometry, and the input without one.
     pub(super) lost_geometries: u64,
@@ -17,15 +14,6 @@ pub(super) struct InputDoubts {
     pub(super) ambiguous_id: Option<String>,
     /// Contents of the events that have a version or an id of their own, by that and their feature.
     distinct_events: KnownFeatures,
-}
-
-/// The lost geometries of a round of a follower. They count as deletions, so they wait like those.
-#[derive(Debug, Default)]
-pub(in crate::publish) struct GeometryLosses {
-    /// Ids of the features whose loss is sent.
-    pub(in crate::publish) released: HashSet<String>,
-    /// Ids of the other ones that the gate has met.
-    pub(in crate::publish) held: HashSet<String>,
 }
 
 impl InputDoubts {
@@ -38,31 +26,32 @@ impl InputDoubts {
     }
 }
 
-impl GateState {
+impl FilterState {
     /// Returns whether an event takes its geometry from a feature of the state.
-    pub(super) fn loses_geometry(
-        &mut self,
-        envelope: &Envelope,
-        encounter: &Encounter,
-    ) -> Result<bool, Fault> {
-        if envelope.bbox.is_some() || encounter.is_repeated || encounter.content.is_none() {
+    pub(super) fn loses_geometry(&mut self, event: &MetEvent<'_>) -> Result<bool, Fault> {
+        let encounter = &event.encounter;
+        if event.envelope.bbox.is_some() || encounter.is_repeated || encounter.content.is_none() {
             return Ok(false);
         }
         let entry = self.features()?.entry(encounter)?;
-        Ok(entry.is_some_and(|entry| entry.loses_geometry_by(envelope)))
+        Ok(entry.is_some_and(|entry| entry.loses_geometry_by(event.envelope)))
     }
 
-    /// Notes an event whose content differs from an earlier one of its feature, unless its version or its own
-    /// `event_id` says which of them counts.
-    pub(super) async fn look_for_ambiguity(
+    /// Counts a lost geometry. Notes an event whose content differs from an earlier one of its feature, unless its
+    /// version says which of them counts, or its id if the source `names_events`.
+    pub(super) async fn note_doubts(
         &mut self,
-        envelope: &Envelope,
-        stored_text: Option<&Bytes>,
-        event_id: Option<&str>,
-        encounter: Encounter,
-        content: Option<i64>,
+        event: &MetEvent<'_>,
+        names_events: bool,
     ) -> Result<(), Fault> {
+        self.doubts.lost_geometries += u64::from(self.loses_geometry(event)?);
+
+        let MetEvent {
+            encounter, content, ..
+        } = *event;
+        let envelope = &*event.envelope;
         let id = &envelope.feature_id;
+        let event_id = names_events.then_some(&*envelope.event_id);
         let version = envelope.version.map(|version| version.to_string());
         let earlier = match version.as_deref().or(event_id) {
             Some(mark) => self
@@ -78,9 +67,7 @@ impl GateState {
 
         // An event with the values of the state is remembered with the content that the state has.
         let is_equal = match self.features()?.entry(&encounter)? {
-            Some(entry) if entry.content == earlier.content => {
-                self.is_equal(&entry, envelope, stored_text).await?
-            }
+            Some(entry) if entry.content == earlier.content => self.is_equal(&entry, event).await?,
             _ => false,
         };
         if !is_equal {

@@ -1,9 +1,10 @@
 //! Compares the input with the state of the topic, so that only changes are sent.
 
+mod class;
 mod doubts;
 mod named;
 
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -12,7 +13,7 @@ use geoclaim_common::{
 };
 use geoclaim_producer::{
     identity::EventIds,
-    publish::{EventGate, GateDecision},
+    publish::{ChangeFilter, FilterAction, FilterDecision},
 };
 use geoclaim_shard::plumbing::{
     CurrentState, Encounter, KnownFeatures, NoticeList, StateEntry, StateReader, Worker, content_of,
@@ -20,9 +21,9 @@ use geoclaim_shard::plumbing::{
 use serde::Serialize;
 use tokio::sync::Mutex;
 
-use super::writer::not_the_writer;
+use super::{PublishJob, topic::OpenTopic, writer::not_the_writer};
 use crate::{Notice, StateProgress};
-pub(super) use doubts::GeometryLosses;
+use class::{EventClass, classify};
 use doubts::InputDoubts;
 
 /// Time after which a job that is not the whole dataset looks for records of other publishers. It
@@ -58,43 +59,62 @@ pub(super) struct FirstChanges {
 }
 
 /// What a job does with the state.
-#[derive(Clone, Debug, Default)]
-pub(super) struct GateMode {
-    /// Whether the input is compared with the state. If not, no event counts as unchanged.
-    pub(super) compares: bool,
-    /// Whether the input is the whole dataset.
-    pub(super) is_whole: bool,
-    /// Whether the input is judged before anything is sent.
-    pub(super) is_judged: bool,
-    /// Whether the topic is plain. Its records then only serve to judge the input, and each event is sent.
-    pub(super) is_plain: bool,
-    /// The writer of the topic, if the job may only correct the features of that.
-    pub(super) owner: Option<String>,
-    /// Whether the source names its events.
-    pub(super) keeps_ids: bool,
-    pub(super) resends: bool,
-    pub(super) is_dry_run: bool,
-    /// Whether the job is a follower. It meets a feature again with each edit, and compares that with its last event.
-    pub(super) follows: bool,
+pub(super) enum FilterKind {
+    /// Does not read it. Each event is sent, with a new id.
+    Append,
+    /// Sends the features that it lacks, or has with other values.
+    Update,
+    /// Does the same, but rejects new features, because only the `owner` of the topic may add them.
+    Correct { owner: String },
+    /// Updates it with the whole dataset, and collects the doubts by which that is judged before anything is sent.
+    Whole,
+    /// Collects the same doubts from the records of a plain topic. Each event is sent.
+    PlainWhole,
+    /// Meets a feature again with each edit, and compares that with its last event. A lost geometry counts as a
+    /// deletion, so it is deferred unless its id is `released`.
+    #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
+    Follow {
+        released: Arc<parking_lot::Mutex<HashSet<String>>>,
+    },
 }
 
-impl GateMode {
-    pub(super) fn reads_state(&self) -> bool {
-        self.compares || self.is_plain
+impl FilterKind {
+    /// Returns whether an event can count as unchanged.
+    fn compares(&self) -> bool {
+        !matches!(self, Self::Append | Self::PlainWhole)
+    }
+
+    /// Returns whether the input is the whole dataset.
+    fn is_whole(&self) -> bool {
+        matches!(self, Self::Whole | Self::PlainWhole | Self::Follow { .. })
     }
 }
 
-/// Gate of a publisher that goes by the state of its topic.
-pub(super) struct ChangeGate {
-    pub(super) mode: GateMode,
+/// An event of the input, with what the state has of its feature.
+struct MetEvent<'a> {
+    envelope: &'a mut Envelope,
+    /// Its body, unless that is inline.
+    stored_text: Option<&'a Bytes>,
+    /// Digest of its content.
+    content: Option<i64>,
+    encounter: Encounter,
+}
+
+/// Change filter of a publisher that goes by the state of its topic.
+pub(super) struct StateFilter {
+    pub(super) kind: FilterKind,
+    /// Whether the source names its events.
+    keeps_ids: bool,
+    pub(super) resends: bool,
+    is_dry_run: bool,
     progress: StateProgress,
     notices: NoticeList,
     counts: parking_lot::Mutex<ChangeCounts>,
     pub(super) first_changes: parking_lot::Mutex<FirstChanges>,
-    inner: Mutex<GateState>,
+    inner: Mutex<FilterState>,
 }
 
-struct GateState {
+struct FilterState {
     /// `None` before the state is read, and while another thread uses it. Without the box, the
     /// future of each decision would have room for several copies.
     features: Option<Box<KnownFeatures>>,
@@ -113,23 +133,25 @@ struct GateState {
     /// occurrence wins, so the final comparison leaves them out.
     repeated_features: HashSet<String>,
     doubts: InputDoubts,
-    losses: GeometryLosses,
 }
 
-impl ChangeGate {
+impl StateFilter {
     pub(super) fn new(
-        mode: GateMode,
-        progress: StateProgress,
-        notices: NoticeList,
-    ) -> Result<Self, Fault> {
-        let doubts = InputDoubts::new(progress.spool())?;
-        Ok(Self {
-            mode,
-            progress,
-            notices,
+        kind: FilterKind,
+        job: &PublishJob,
+        topic: &OpenTopic,
+    ) -> Result<Arc<Self>, Fault> {
+        let doubts = InputDoubts::new(topic.progress.spool())?;
+        Ok(Arc::new(Self {
+            kind,
+            keeps_ids: job.settings.event_properties.id.is_some(),
+            resends: job.resends,
+            is_dry_run: job.is_dry_run,
+            progress: topic.progress.clone(),
+            notices: topic.notices.clone(),
             counts: Default::default(),
             first_changes: Default::default(),
-            inner: Mutex::new(GateState {
+            inner: Mutex::new(FilterState {
                 features: None,
                 knows_whole_state: false,
                 since_catch_up: Stopwatch::start(),
@@ -140,22 +162,33 @@ impl ChangeGate {
                 reused_ids: None,
                 repeated_features: HashSet::new(),
                 doubts,
-                losses: GeometryLosses::default(),
             }),
-        })
+        }))
+    }
+
+    /// Reads the present state of a topic, if the kind needs it. Returns whether it is complete.
+    pub(super) async fn read_state_of(&self, topic: &OpenTopic) -> Result<bool, Fault> {
+        // The job may have waited since it was opened.
+        let state = match (&self.kind, &topic.state) {
+            (FilterKind::Append, _) | (_, None) => None,
+            // A lifecycle rule of the bucket may have deleted the snapshots of a plain topic.
+            (FilterKind::PlainWhole, Some(earlier)) => {
+                Some(earlier.again().await?.without_snapshot())
+            }
+            (_, Some(earlier)) => Some(earlier.again().await?),
+        };
+        self.read_state(state).await
     }
 
     /// Reads the state, which is `None` unless the job needs one. Returns whether it is complete.
-    pub(super) async fn open(&self, state: Option<CurrentState>) -> Result<bool, Fault> {
-        let GateMode { is_whole, .. } = self.mode;
+    pub(super) async fn read_state(&self, state: Option<CurrentState>) -> Result<bool, Fault> {
+        let is_whole = self.kind.is_whole();
         let read = move |state, worker: &Worker| KnownFeatures::read(state, is_whole, worker);
         let features = match state {
             None => KnownFeatures::empty(self.progress.spool())?,
             Some(state) => match state.clone().read(&self.progress, read).await {
                 // Without deletions, or when everything is sent, a job needs no snapshot.
-                Err(fault)
-                    if fault.kind == FaultKind::Corrupt && (!is_whole || self.mode.resends) =>
-                {
+                Err(fault) if fault.kind == FaultKind::Corrupt && (!is_whole || self.resends) => {
                     state.without_snapshot().read(&self.progress, read).await?
                 }
                 features => features?,
@@ -173,19 +206,13 @@ impl ChangeGate {
 
     /// Returns the counts so far; `None` for a job that does not compare.
     pub(super) fn counts(&self) -> Option<ChangeCounts> {
-        self.mode.compares.then(|| *self.counts.lock())
+        self.kind.compares().then(|| *self.counts.lock())
     }
 
     /// Returns how many features of a whole input have lost their geometry, and an id that has two contents.
     pub(super) async fn doubts(&self) -> (u64, Option<String>) {
         let doubts = &self.inner.lock().await.doubts;
         (doubts.lost_geometries, doubts.ambiguous_id.clone())
-    }
-
-    /// Says which lost geometries a follower sends from now on. Returns those so far.
-    #[cfg(feature = "postgis")]
-    pub(super) async fn replace_losses(&self, losses: GeometryLosses) -> GeometryLosses {
-        std::mem::replace(&mut self.inner.lock().await.losses, losses)
     }
 
     /// Says which changes their versions or their event ids have hidden.
@@ -213,27 +240,27 @@ impl ChangeGate {
     }
 
     /// Counts a feature that is added or changed.
-    fn note_change(&self, id: &str, encounter: &Encounter) {
+    fn note_change(&self, event: &MetEvent<'_>) {
         let mut counts = self.counts.lock();
         let mut first = self.first_changes.lock();
-        let ids = if encounter.content.is_some() {
+        let ids = if event.encounter.content.is_some() {
             counts.changed += 1;
             &mut first.changed
         } else {
             counts.added += 1;
             &mut first.added
         };
-        if self.mode.is_dry_run && ids.len() < NAMED_CHANGES {
-            ids.push(id.to_owned());
+        if self.is_dry_run && ids.len() < NAMED_CHANGES {
+            ids.push(event.envelope.feature_id.clone());
         }
     }
 
     /// Notes a change that is not sent because of its version. A lower version is meant to lose. The same
     /// version leaves the topic unlike a source that claims to be the current one, so a whole input fails at its end.
-    fn note_hidden(&self, inner: &mut GateState, envelope: &Envelope, entry: &StateEntry) {
+    fn note_hidden(&self, inner: &mut FilterState, envelope: &Envelope, entry: &StateEntry) {
         let id = &envelope.feature_id;
         let is_correction = envelope.version == entry.versions().highest && entry.content.is_some();
-        if is_correction && self.mode.is_whole {
+        if is_correction && self.kind.is_whole() {
             inner.corrections.get_or_insert_with(|| (0, id.clone())).0 += 1;
         }
         self.counts.lock().hidden += 1;
@@ -293,7 +320,7 @@ impl ChangeGate {
     /// Notes that the input has a feature, and returns what the state has of it now.
     async fn meet(
         &self,
-        inner: &mut GateState,
+        inner: &mut FilterState,
         id: &str,
         content: Option<i64>,
     ) -> Result<Encounter, Fault> {
@@ -301,7 +328,7 @@ impl ChangeGate {
 
         // A long job looks for the records of other publishers, which outdate what it knows.
         let is_old =
-            !self.mode.is_whole && inner.since_catch_up.elapsed() > inner.catch_up_interval;
+            !self.kind.is_whole() && inner.since_catch_up.elapsed() > inner.catch_up_interval;
         if is_old && inner.knows_whole_state {
             let started = Stopwatch::start();
             // After a failure, everything is sent. If the broker is gone, the writer reports that.
@@ -315,144 +342,144 @@ impl ChangeGate {
         inner.features()?.meet(id, content)
     }
 
-    /// Compares an event with the state, counts it, and decides whether it is sent. Unless its
-    /// source has named it, an event that is sent gets its event id here. `stored_text` is its
-    /// body, unless that is inline, and `digest` is that of its content, if known.
+    /// Applies the guards of the kind to an event, and decides whether it is sent.
+    async fn action_for(
+        &self,
+        inner: &mut FilterState,
+        event: &mut MetEvent<'_>,
+    ) -> Result<FilterAction, Fault> {
+        let id = &event.envelope.feature_id;
+        match &self.kind {
+            FilterKind::Append | FilterKind::Update => {}
+            FilterKind::Correct { owner } => {
+                if event.encounter.content.is_none() {
+                    inner.keep_as_it_was(event)?;
+                    let problem = not_the_writer(owner, &format!("{id:?} is new"));
+                    return Err(Fault::new(FaultKind::Rejected, problem));
+                }
+            }
+            FilterKind::Whole => inner.note_doubts(event, self.keeps_ids).await?,
+            FilterKind::PlainWhole => {
+                inner.note_doubts(event, self.keeps_ids).await?;
+                return Ok(FilterAction::Send);
+            }
+            FilterKind::Follow { released } => {
+                event.encounter.is_repeated = false;
+                if inner.loses_geometry(event)? && !released.lock().contains(id) {
+                    inner.keep_as_it_was(event)?;
+                    return Ok(FilterAction::Defer);
+                }
+            }
+        }
+
+        let is_needed = if self.keeps_ids {
+            self.needs_named(inner, event).await?
+        } else {
+            self.needs_unnamed(inner, event).await?
+        };
+        if !is_needed || self.is_dry_run {
+            return Ok(FilterAction::Skip);
+        }
+        if let FilterKind::Follow { .. } = self.kind {
+            inner.features()?.add_sent(event.envelope)?;
+        }
+        Ok(FilterAction::Send)
+    }
+
+    /// Returns the last change of an event's feature if the decision needs it, and whether the event has its values.
     async fn compare(
         &self,
-        envelope: &mut Envelope,
-        stored_text: Option<&Bytes>,
-        digest: Option<i64>,
-    ) -> Result<GateDecision, Fault> {
-        let inner = &mut *self.inner.lock().await;
-        let id = &envelope.feature_id;
-        let content = digest.or_else(|| content_of(envelope));
-        let mut encounter = self.meet(inner, id, content).await?;
-        encounter.is_repeated &= !self.mode.follows;
-        let is_repeated = encounter.is_repeated;
-        if let Some(owner) = &self.mode.owner
-            && encounter.content.is_none()
-        {
-            inner.features()?.meet(id, None)?;
-            let problem = not_the_writer(owner, &format!("{id:?} is new"));
-            return Err(Fault::new(FaultKind::Rejected, problem));
-        }
-
-        let loses_geometry = inner.loses_geometry(envelope, &encounter)?;
-        if loses_geometry && self.mode.follows && !inner.losses.released.contains(id) {
-            inner.losses.held.insert(id.clone());
-            // The feature stays as the state has it.
-            inner.features()?.meet(id, encounter.content)?;
-            return Ok(GateDecision {
-                is_sent: false,
-                is_repeated,
-            });
-        }
-        if self.mode.is_judged {
-            inner.doubts.lost_geometries += u64::from(loses_geometry);
-            let event_id = self.mode.keeps_ids.then_some(&*envelope.event_id);
-            inner
-                .look_for_ambiguity(envelope, stored_text, event_id, encounter, content)
-                .await?;
-        }
-        if self.mode.is_plain {
-            return Ok(GateDecision {
-                is_sent: true,
-                is_repeated,
-            });
-        }
-
-        if self.mode.keeps_ids {
-            let is_needed = self
-                .needs_named(inner, envelope, stored_text, encounter, content)
-                .await?;
-            return Ok(GateDecision {
-                is_sent: is_needed && !self.mode.is_dry_run,
-                is_repeated,
-            });
-        }
-
-        let exists = !is_repeated && encounter.content.is_some();
-        let mut is_same = exists && encounter.content == content;
+        inner: &mut FilterState,
+        event: &MetEvent<'_>,
+    ) -> Result<(Option<StateEntry>, bool), Fault> {
+        let encounter = &event.encounter;
+        let exists = !encounter.is_repeated && encounter.content.is_some();
+        let mut is_same = exists && encounter.content == event.content;
         // The entry is read only if its event id, its values or its versions are needed.
         let needs_entry = if is_same {
-            self.mode.resends
+            self.resends
         } else {
-            exists || envelope.version.is_some()
+            exists || event.envelope.version.is_some()
         };
-        let entry = if needs_entry {
-            inner.features()?.entry(&encounter)?
-        } else {
-            None
-        };
+        if !needs_entry {
+            return Ok((None, is_same));
+        }
+        let entry = inner.features()?.entry(encounter)?;
+
         // Different bytes can have equal values. That matters only if the event could be left out.
-        let may_skip =
-            exists && inner.knows_whole_state && !encounter.is_stale && !self.mode.resends;
+        let may_skip = exists && inner.knows_whole_state && !encounter.is_stale && !self.resends;
         if may_skip
             && !is_same
             && let Some(entry) = &entry
         {
-            is_same = inner.is_equal(entry, envelope, stored_text).await?;
+            is_same = inner.is_equal(entry, event).await?;
             if is_same {
-                // The state keeps its own bytes, so the final comparison must expect these.
-                inner.features()?.meet(id, encounter.content)?;
+                inner.keep_as_it_was(event)?;
             }
         }
+        Ok((entry, is_same))
+    }
 
-        let is_hidden = !is_same
-            && entry
-                .as_ref()
-                .is_some_and(|entry| entry.versions().hides(envelope.version));
-        if is_repeated && envelope.version.is_some() && self.mode.is_whole {
-            inner.repeated_features.insert(id.clone());
-        } else if is_hidden {
-            // The state ignores this event, so the final comparison must expect the earlier
-            // content.
-            inner.features()?.meet(id, encounter.content)?;
-        }
+    /// Counts an event that its source has not named, and returns whether it must be sent. It then has its event id.
+    async fn needs_unnamed(
+        &self,
+        inner: &mut FilterState,
+        event: &mut MetEvent<'_>,
+    ) -> Result<bool, Fault> {
+        let (entry, is_same) = self.compare(inner, event).await?;
+        let id = &event.envelope.feature_id;
+        let version = event.envelope.version;
+        let versions = entry.as_ref().map(StateEntry::versions).unwrap_or_default();
 
-        if let Some(entry) = &entry
-            && is_hidden
-            && !is_repeated
-        {
-            self.note_hidden(inner, envelope, entry);
-        } else if !is_repeated {
-            if is_same && !encounter.is_stale {
+        match classify(&event.encounter, is_same, version, versions) {
+            EventClass::Repeated if version.is_some() && self.kind.is_whole() => {
+                inner.repeated_features.insert(id.clone());
+            }
+            EventClass::Repeated => {
+                if versions.hides(version) {
+                    inner.keep_as_it_was(event)?;
+                }
+            }
+            EventClass::Changed => self.note_change(event),
+            EventClass::Hidden => {
+                inner.keep_as_it_was(event)?;
+                if let Some(entry) = &entry {
+                    self.note_hidden(inner, event.envelope, entry);
+                }
+                // A copy that does not know the higher version would apply a hidden change.
+                if !event.encounter.is_stale {
+                    return Ok(false);
+                }
+            }
+            EventClass::Same => {
                 self.counts.lock().unchanged += 1;
-            } else {
-                self.note_change(id, &encounter);
+                if inner.knows_whole_state && !self.resends {
+                    return Ok(false);
+                }
+                if inner.knows_whole_state
+                    && let Some(entry) = entry
+                {
+                    event.envelope.event_id = entry.event_id;
+                    return Ok(true);
+                }
             }
         }
-
-        let is_first = !encounter.is_stale && !is_repeated;
-        let is_known = inner.knows_whole_state && is_first;
-        // A copy that does not know the higher version would apply a hidden change.
-        let is_needless = (is_first && is_hidden) || (is_known && is_same && !self.mode.resends);
-        if !is_needless {
-            // An id that follows from the content would repeat after the topic is restored from a
-            // backup, and ledgers would ignore it.
-            envelope.event_id = if is_known
-                && is_same
-                && let Some(entry) = entry
-            {
-                entry.event_id
-            } else {
-                inner.event_ids.take()
-            };
-            if self.mode.follows {
-                inner.features()?.add_sent(envelope)?;
-            }
-        }
-        Ok(GateDecision {
-            is_sent: !is_needless && !self.mode.is_dry_run,
-            is_repeated,
-        })
+        // An id that follows from the content would repeat after the topic is restored from a
+        // backup, and ledgers would ignore it.
+        event.envelope.event_id = inner.event_ids.take();
+        Ok(true)
     }
 }
 
-impl GateState {
+impl FilterState {
     fn features(&mut self) -> Result<&mut KnownFeatures, Fault> {
         self.features.as_deref_mut().ok_or_else(stopped)
+    }
+
+    /// Notes that an event leaves its feature as it was. The final comparison then expects the earlier content.
+    fn keep_as_it_was(&mut self, event: &MetEvent<'_>) -> Result<(), Fault> {
+        let id = &event.envelope.feature_id;
+        self.features()?.meet(id, event.encounter.content).map(drop)
     }
 
     /// Reads the part of the index that would have a feature, unless that is done.
@@ -465,17 +492,13 @@ impl GateState {
             .await
     }
 
-    /// Returns whether an event has the values of an entry. `stored_text` is its body, unless that is inline.
-    async fn is_equal(
-        &mut self,
-        entry: &StateEntry,
-        envelope: &Envelope,
-        stored_text: Option<&Bytes>,
-    ) -> Result<bool, Fault> {
+    /// Returns whether an event has the values of an entry.
+    async fn is_equal(&mut self, entry: &StateEntry, event: &MetEvent<'_>) -> Result<bool, Fault> {
+        let envelope = &*event.envelope;
         if let Some(is_equal) = entry.has_values_of(envelope) {
             return Ok(is_equal);
         }
-        let body = match (&envelope.content, stored_text) {
+        let body = match (&envelope.content, event.stored_text) {
             (Content::Inline(inline), _) => inline.bytes.clone(),
             (_, Some(body)) => body.clone(),
             (_, None) => return Ok(false),
@@ -519,12 +542,12 @@ fn stopped() -> Fault {
     Fault::unavailable("cannot compare with the state: the job was stopped")
 }
 
-impl EventGate for ChangeGate {
+impl ChangeFilter for StateFilter {
     fn digest(&self, envelope: &Envelope) -> Option<i64> {
         match envelope.content {
-            Content::Inline(_) if self.mode.reads_state() => content_of(envelope),
-            // Without a comparison, the gate only notes that the input has had the feature.
-            Content::Inline(_) => Some(0),
+            // Without a comparison, the filter only notes that the input has had the feature.
+            Content::Inline(_) if matches!(self.kind, FilterKind::Append) => Some(0),
+            Content::Inline(_) => content_of(envelope),
             // A claim check can still change.
             _ => None,
         }
@@ -535,44 +558,57 @@ impl EventGate for ChangeGate {
         event: Envelope,
     ) -> BoxFuture<'_, Result<Option<(ClaimCheck, bool)>, Fault>> {
         Box::pin(async move {
-            if !self.mode.compares {
+            if !self.kind.compares() {
                 return Ok(None);
             }
             let mut inner = self.inner.lock().await;
             let claim = inner
                 .look_up(move |features, worker| features.stored_body(&event, true, worker))
                 .await?;
-            Ok(claim.zip(Some(inner.knows_whole_state && !self.mode.resends)))
+            Ok(claim.zip(Some(inner.knows_whole_state && !self.resends)))
         })
     }
 
     fn needs_body(&self, event: Envelope) -> BoxFuture<'_, Result<bool, Fault>> {
         Box::pin(async move {
-            let mode = &self.mode;
-            if mode.is_dry_run || mode.is_plain {
+            if self.is_dry_run || matches!(self.kind, FilterKind::PlainWhole) {
                 return Ok(false);
             }
             let mut inner = self.inner.lock().await;
             inner.load(&event.feature_id).await?;
             let known = inner.features()?.peek(&event.feature_id)?;
-            if mode.is_judged {
+            Ok(match self.kind {
                 // Before the judgement, only a body that is published already may be written.
-                return Ok(!known.is_repeated && known.content == content_of(&event));
-            }
-            Ok(mode.owner.is_none() || known.content.is_some())
+                FilterKind::Whole => !known.is_repeated && known.content == content_of(&event),
+                FilterKind::Correct { .. } => known.content.is_some(),
+                _ => true,
+            })
         })
     }
 
     fn decide<'a>(
         &'a self,
         envelope: &'a mut Envelope,
-        body: Option<&'a Bytes>,
+        stored_text: Option<&'a Bytes>,
         digest: Option<i64>,
-    ) -> BoxFuture<'a, Result<GateDecision, Fault>> {
-        Box::pin(self.compare(envelope, body, digest))
+    ) -> BoxFuture<'a, Result<FilterDecision, Fault>> {
+        Box::pin(async move {
+            let inner = &mut *self.inner.lock().await;
+            let content = digest.or_else(|| content_of(envelope));
+            let mut event = MetEvent {
+                encounter: self.meet(inner, &envelope.feature_id, content).await?,
+                envelope,
+                stored_text,
+                content,
+            };
+            Ok(FilterDecision {
+                action: self.action_for(inner, &mut event).await?,
+                is_repeated: event.encounter.is_repeated,
+            })
+        })
     }
 
     fn names_events(&self) -> bool {
-        !self.mode.is_plain
+        !matches!(self.kind, FilterKind::PlainWhole)
     }
 }

@@ -6,40 +6,38 @@
 //! A whole dataset can bring a deleted row back under an id that copies know. Such an event is sent as
 //! `ID@back-D`, where `D` stands for the deletion. The next run derives the same id, so it stays a retry.
 
-use bytes::Bytes;
 use geoclaim_common::{
-    Digest, Envelope, Fault,
+    Digest, Fault,
     limits::EVENT_ID_BYTES,
     order::{Arrival, Ruling, event_hash},
 };
-use geoclaim_shard::plumbing::{Encounter, StateEntry};
+use geoclaim_shard::plumbing::StateEntry;
 
-use super::{ChangeGate, GateState};
+use super::{FilterState, MetEvent, StateFilter};
 
 /// Text between the id of a returning event and the digest of the deletion.
 const BACK: &str = "@back-";
 
-impl ChangeGate {
-    /// Counts a named event with this `content`, and returns whether it must be sent.
+impl StateFilter {
+    /// Counts a named event, and returns whether it must be sent.
     pub(super) async fn needs_named(
         &self,
-        inner: &mut GateState,
-        envelope: &mut Envelope,
-        stored_text: Option<&Bytes>,
-        encounter: Encounter,
-        content: Option<i64>,
+        inner: &mut FilterState,
+        event: &mut MetEvent<'_>,
     ) -> Result<bool, Fault> {
-        if self.mode.is_whole
+        let encounter = event.encounter;
+        if self.kind.is_whole()
             && let Some(entry) = inner.features()?.entry(&encounter)?
-            && let Some(event_id) = returning_id(&envelope.event_id, &entry)
+            && let Some(event_id) = returning_id(&event.envelope.event_id, &entry)
         {
-            envelope.event_id = event_id;
+            event.envelope.event_id = event_id;
         }
 
+        let envelope = &*event.envelope;
         let id = &envelope.feature_id;
         if encounter.is_repeated {
             // The job's own earlier event has outdated the entry, so the consumers must decide.
-            if self.mode.is_whole {
+            if self.kind.is_whole() {
                 inner.repeated_features.insert(id.clone());
             }
             return Ok(true);
@@ -53,15 +51,13 @@ impl ChangeGate {
         };
         let (Some(entry), Ruling::Loses | Ruling::IsLast | Ruling::Repeats) = (entry, ruling)
         else {
-            self.note_change(id, &encounter);
+            self.note_change(event);
             return Ok(true);
         };
 
-        // The feature stays as the state has it.
-        inner.features()?.meet(id, encounter.content)?;
-        let is_same = encounter.content == content
-            || (encounter.content.is_some()
-                && inner.is_equal(&entry, envelope, stored_text).await?);
+        inner.keep_as_it_was(event)?;
+        let is_same = encounter.content == event.content
+            || (encounter.content.is_some() && inner.is_equal(&entry, event).await?);
         if ruling == Ruling::Loses && !is_same {
             self.note_hidden(inner, envelope, &entry);
             return Ok(false);
@@ -69,10 +65,10 @@ impl ChangeGate {
 
         self.counts.lock().unchanged += 1;
         // The retry of an earlier event is usual, unless the input claims to be the current dataset.
-        if !is_same && (ruling == Ruling::IsLast || self.mode.is_whole) {
+        if !is_same && (ruling == Ruling::IsLast || self.kind.is_whole()) {
             inner.reused_ids.get_or_insert_with(|| (0, id.clone())).0 += 1;
         }
-        Ok(!inner.knows_whole_state || (is_same && self.mode.resends))
+        Ok(!inner.knows_whole_state || (is_same && self.resends))
     }
 }
 

@@ -7,7 +7,7 @@ use geoclaim_producer::plumbing::FollowSetback;
 use geoclaim_shard::plumbing::is_within_limit;
 
 use super::{TableFollower, hold::DeletionHold, view::TableView};
-use crate::publish::deletions::{BATCH, DeletionTally};
+use crate::publish::deletions::{BATCH, DeletionTally, delete_missing};
 
 impl TableFollower {
     /// Sends the deletions that may go out. The others are then in the hold.
@@ -22,8 +22,8 @@ impl TableFollower {
         }
 
         // The topic may have been handed over, or the deletions confirmed.
-        let entry = self.deletions.topic_writer.enter().await?;
-        let limit = self.deletions.limit;
+        let entry = self.topic.topic_writer.enter().await?;
+        let limit = self.job.delete_limit;
         if self.hold.is_none() && is_within_limit(limit, gone.len() as u64, view.existing) {
             gone.sort_unstable();
             return self.delete(view, &gone).await;
@@ -42,7 +42,7 @@ impl TableFollower {
         }
 
         if held != entry.held || entry.confirmed.is_some() {
-            let storing = self.deletions.topic_writer.file.update(|stored| {
+            let storing = self.topic.topic_writer.file.update(|stored| {
                 stored.held.clone_from(&held);
                 // A confirmation that has come during this round is for the next one.
                 if stored.confirmed == entry.confirmed || held.is_none() {
@@ -63,7 +63,7 @@ impl TableFollower {
         for id in ids {
             if let Some(key) = view.lost_geometries.remove(id) {
                 view.list.read_again(key);
-                view.released_geometries.insert(id.clone());
+                view.released_geometries.lock().insert(id.clone());
             } else {
                 gone.push(id.clone());
             }
@@ -72,26 +72,23 @@ impl TableFollower {
             return Ok(());
         }
 
-        let gate = self.gate_of(view).await?;
-        // Until the gate has heard of them, it would take a returning row for unchanged.
-        view.gate = None;
+        // Until the filter has heard of them, it would take a returning row for unchanged.
+        let publisher = self.take_publisher(view).await?;
         for batch in gone.chunks(BATCH) {
-            self.deletions
-                .delete(batch.to_vec(), &DeletionTally::default())
-                .await?;
-            view.records.add(batch.len() as u64);
+            delete_missing(&self.topic, batch.to_vec(), &DeletionTally::default()).await?;
+            view.records.sent += batch.len() as u64;
             self.status.followed.deleted += batch.len() as u64;
             let deleted: HashSet<_> = batch.iter().map(String::as_str).collect();
             view.list.forget_gone(|id| deleted.contains(id));
         }
         tracing::info!(events = gone.len(), "published the deletions");
 
-        let noting = gate.with_features(move |features, _| {
+        let noting = publisher.filter.with_features(move |features, _| {
             gone.iter()
                 .try_for_each(|id| features.meet(id, None).map(drop))
         });
         noting.await?;
-        view.gate = Some(gate);
+        view.publisher = Some(publisher);
         Ok(())
     }
 }

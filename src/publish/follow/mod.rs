@@ -5,7 +5,7 @@
 //! the state. So forgetting the view repairs whatever has happened.
 //!
 //! `open` has the refusals, this file the turn and the failures, and `round` the steps of a round. Those are in
-//! `comparison`, `rows` and `gone`. `hold` has the deletions that wait. `tables` runs several of these jobs, and `share`
+//! `comparison`, `publisher`, `rows` and `gone`. `hold` has the deletions that wait. `tables` runs several of these jobs, and `share`
 //! has what they have in common.
 
 mod comparison;
@@ -13,6 +13,7 @@ mod gone;
 mod hold;
 mod open;
 mod pace;
+mod publisher;
 mod rejected;
 mod round;
 mod rows;
@@ -25,14 +26,11 @@ use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::Shared};
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, telemetry::metrics};
-use geoclaim_producer::{
-    PublishSettings,
-    plumbing::{FollowSetback, FollowedTable},
-};
+use geoclaim_producer::plumbing::{FollowSetback, FollowedTable};
 use geoclaim_shard::plumbing::{Shutdown, Turn, run_until_refused};
 use tokio::sync::Mutex;
 
-use super::{PublishJob, deletions::Deletions};
+use super::{PublishJob, topic::OpenTopic};
 use crate::{JobFuture, Notice};
 use hold::DeletionHold;
 use pace::{RepeatPause, ScanBudget};
@@ -66,12 +64,10 @@ fn failure_pause(failures: usize) -> Duration {
 pub struct TableFollower {
     /// The options. Its input has become `table`.
     job: PublishJob,
-    settings: PublishSettings,
     table: Arc<FollowedTable>,
     share: Arc<FollowerShare>,
-    /// It also has the connection, the store and the writer.
-    deletions: Deletions,
-    /// Id of the topic that `deletions` was opened for.
+    topic: OpenTopic,
+    /// Id of the topic when it was opened.
     topic_id: String,
     /// `None` if the next round must compare the whole table. A listing holds the lock on another thread.
     view: Option<Arc<Mutex<TableView>>>,
@@ -128,7 +124,7 @@ impl TableFollower {
     }
 
     async fn run(&mut self, shutdown: Shared<Shutdown>) -> Result<(), Fault> {
-        let topic_writer = self.deletions.topic_writer.clone();
+        let topic_writer = self.topic.topic_writer.clone();
         tokio::select! {
             refusal = topic_writer.replaced() => Err(refusal),
             ended = self.take_turns(shutdown) => ended,
@@ -167,7 +163,7 @@ impl TableFollower {
     async fn wait_for_turn(&mut self) -> Result<Turn, Fault> {
         let mut notice = Some(Notice::WaitingForPublisher);
         loop {
-            match Turn::try_to_take(&self.job.connection, &self.deletions.store).await? {
+            match Turn::try_to_take(&self.job.connection, &self.topic.store).await? {
                 Some(Turn::Free) => {
                     return Err(Fault::configuration(
                         "cannot follow a table without a lease: two followers could undo each other's changes; hint: allow the folders leases/ and clock/ of the store",
@@ -186,7 +182,7 @@ impl TableFollower {
             }
             self.has_started = true;
             if let Some(notice) = notice.take() {
-                self.deletions.notices.give(notice);
+                self.topic.notices.give(notice);
             }
             tokio::time::sleep(TURN_PAUSE).await;
         }

@@ -9,14 +9,14 @@ use geoclaim_producer::{
     read::EventUnit,
 };
 use geoclaim_shard::{
-    plumbing::{CurrentState, NoticeList},
+    plumbing::{LogSpan, NoticeList},
     topics::blocking,
 };
 
 use super::{FollowerShare, FollowerStatus, RejectedRows, RepeatPause, TableFollower};
 use crate::{
-    JobFuture, StateProgress,
-    publish::{JobInput, PublishJob, deletions::Deletions, plain::SentFeatures},
+    JobFuture,
+    publish::{JobInput, PublishJob, topic::OpenTopic},
 };
 
 impl PublishJob {
@@ -55,7 +55,6 @@ impl PublishJob {
     pub(super) fn followable_settings(&self) -> Result<PublishSettings, Fault> {
         self.check()?;
         let settings = self.resolved_settings()?;
-        settings.validate(None)?;
         if !self.deletes_missing {
             let detail = "cannot follow a table without deleting missing features: copies would keep its deleted rows; hint: allow that";
             return Err(Fault::configuration(detail).about(Setting::DeleteMissing));
@@ -90,38 +89,19 @@ impl PublishJob {
         }
     }
 
-    /// Opens the topic and the store.
+    /// Opens the topic and the store, and enters the writer. Also returns the span of the topic.
     pub(super) async fn open_for_follower(
         &self,
         settings: &PublishSettings,
-        notices: NoticeList,
-    ) -> Result<(Deletions, CurrentState), Fault> {
-        // The refusal of a plain topic takes the place of its notice.
-        let warns_of_plain_topic = false;
-        let target = self
-            .target(settings, warns_of_plain_topic, &notices)
-            .await?;
-        let (Some(state), true) = (target.state, target.uses_state) else {
+        notices: &NoticeList,
+    ) -> Result<(OpenTopic, LogSpan), Fault> {
+        let (mut topic, _) = OpenTopic::open(self, settings, notices).await?;
+        // Each comparison finds the state again.
+        let (Some(state), false) = (topic.state.take(), topic.is_plain) else {
             return Err(plain_topic());
         };
-
-        target.topic_writer.enter().await?;
-
-        let remembers_ids = false;
-        let deletions = Deletions {
-            connection: self.connection.clone(),
-            store: target.store,
-            writer: SentFeatures::new(target.writer, remembers_ids),
-            form: settings.form,
-            named_ids: Vec::new(),
-            state: None,
-            progress: StateProgress::default().in_spool(&settings.spool),
-            is_dry_run: false,
-            limit: self.delete_limit,
-            topic_writer: target.topic_writer,
-            notices,
-        };
-        Ok((deletions, state))
+        topic.topic_writer.enter().await?;
+        Ok((topic, state.span))
     }
 }
 
@@ -141,13 +121,13 @@ impl TableFollower {
         }
 
         warn_of_unusable_spool(&settings.spool);
-        let (deletions, state) = job
-            .open_for_follower(&settings, job.first_notices())
+        let (topic, span) = job
+            .open_for_follower(&settings, &job.first_notices())
             .await?;
         Ok(Self {
             status: FollowerStatus::new(job.connection.topic_name()),
             rejected: RejectedRows::default(),
-            topic_id: state.span.id,
+            topic_id: span.id,
             view: None,
             comparison_cause: "the job has started",
             comparison_pause: RepeatPause::new(),
@@ -159,10 +139,9 @@ impl TableFollower {
             named_columns: Arc::default(),
             hold: None,
             job,
-            settings,
             table,
             share,
-            deletions,
+            topic,
             failures: 0,
             has_given_up: false,
             has_started: false,

@@ -31,7 +31,7 @@ impl TableFollower {
         Box::pin(self.round_without_lock()).await?;
 
         // Only now, because a comparison writes its own snapshot.
-        let upkeep = self.deletions.upkeep();
+        let upkeep = self.topic.upkeep();
         let permits = share.permits(self.row_count);
         let rounds = async {
             loop {
@@ -83,7 +83,7 @@ impl TableFollower {
     async fn round(&mut self) -> Result<(), FollowSetback> {
         match &self.view {
             None => self.comparison_pause.wait().await,
-            Some(view) if view.lock().await.gate.is_none() => self.state_pause.wait().await,
+            Some(view) if view.lock().await.publisher.is_none() => self.state_pause.wait().await,
             Some(_) => {}
         }
 
@@ -110,7 +110,8 @@ impl TableFollower {
         self.row_count = view.list.count();
         let listing = listing?;
         let is_small = self.share.tables > 1 && view.list.is_small();
-        if std::mem::replace(&mut self.is_small, is_small) != is_small {
+        if self.is_small != is_small {
+            self.is_small = is_small;
             self.budget = self.share.budget(is_small);
         }
         self.budget.lock().spend(&listing);
@@ -125,7 +126,7 @@ impl TableFollower {
         let refusal = self
             .hold
             .as_ref()
-            .map(|hold| hold.refusal(self.deletions.limit, topic));
+            .map(|hold| hold.refusal(self.job.delete_limit, topic));
         self.status.end_round(self.rejected.0.len(), refusal);
         Ok(())
     }
@@ -154,18 +155,20 @@ impl TableFollower {
                 .comparison
                 .as_ref()
                 .is_some_and(|comparison| comparison.is_routine);
-            self.gate_of(view).await?;
+            self.prepare_publisher(view).await?;
         }
         let gone = view.list.gone();
         self.rejected.0.retain(|id, _| !gone.contains(id));
         view.lost_geometries.retain(|id, _| !gone.contains(id));
-        view.released_geometries.retain(|id| !gone.contains(id));
+        view.released_geometries
+            .lock()
+            .retain(|id| !gone.contains(id));
 
         let published = self.publish_due_rows(view).await;
-        // Rows that the database cannot give delay no deletion. Without a gate, the count of records is in doubt.
+        // Rows that the database cannot give delay no deletion. Without a publisher, the count of records is in doubt.
         let can_delete = match &published {
             Ok(()) => true,
-            Err(FollowSetback::Failed(_)) => view.gate.is_some(),
+            Err(FollowSetback::Failed(_)) => view.publisher.is_some(),
             Err(_) => false,
         };
         if can_delete && (self.hold.is_none() || is_check_due || view.comparison.is_some()) {

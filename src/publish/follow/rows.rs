@@ -2,38 +2,18 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use geoclaim_common::{ClaimCheck, Envelope, Fault, clock::Stopwatch, task::in_task};
+use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_producer::{
-    Problem, ProblemKind, Publisher,
+    Problem, ProblemKind,
     plumbing::{FollowSetback, KeyBatch, ReadRow},
-    publish::PatchBases,
+    publish::{MemoryBudgets, RowOutcome},
 };
 use geoclaim_shard::plumbing::InputSameness;
-use parking_lot::Mutex;
 
 use super::{TableFollower, view::TableView};
-use crate::publish::changes::{ChangeGate, GeometryLosses};
 
 /// Number of rows from which a batch counts as long work.
 const LONG_BATCH: usize = 100;
-
-/// Finds the bases of patches among the features that a gate knows.
-struct GateBases(Arc<ChangeGate>);
-
-impl PatchBases for GateBases {
-    fn base_of(&self, event: Envelope) -> BoxFuture<'_, Result<Option<ClaimCheck>, Fault>> {
-        let gate = Arc::clone(&self.0);
-        // In a task, because the run does not poll this future while it waits for the gate.
-        in_task(async move {
-            let needs_outline = false;
-            gate.with_features(move |features, worker| {
-                features.stored_body(&event, needs_outline, worker)
-            })
-            .await
-        })
-    }
-}
 
 impl TableFollower {
     /// Returns when each row that is due is published or rejected, or has left the table since its listing.
@@ -64,99 +44,105 @@ impl TableFollower {
         view: &mut TableView,
         batch: &KeyBatch,
     ) -> Result<(), FollowSetback> {
-        let gate = self.gate_of(view).await?;
-        let is_long = batch.keys().len() >= LONG_BATCH;
+        // First, because reading the state needs a permit too.
+        self.prepare_publisher(view).await?;
+        let mut budgets = Arc::clone(&self.share.room);
         let mut _permit = None;
-        if is_long {
+        if batch.keys().len() >= LONG_BATCH {
             _permit = Some(self.share.permits(view.list.count()).acquire_owned().await);
+            budgets = MemoryBudgets::new(&self.topic.settings, self.job.order);
         }
-        let losses = GeometryLosses {
-            released: view.released_geometries.clone(),
-            ..GeometryLosses::default()
-        };
-        gate.replace_losses(losses).await;
-
-        let problems = Arc::new(Mutex::new(Vec::new()));
-        let found = Arc::clone(&problems);
-        let store = Arc::clone(&self.deletions.store);
-        let mut publisher = Publisher::builder(store, Arc::clone(&self.deletions.writer))
-            .settings(self.settings.clone())
-            .order(self.job.order)
-            .columns(view.columns.ledger.clone())
-            .without_registration()
-            .gate(Arc::clone(&gate) as _)
-            .on_problem(move |problem| found.lock().push(problem.clone()));
-        if !is_long {
-            publisher = publisher.room(Arc::clone(&self.share.room));
-        }
-        if self.job.makes_patches {
-            publisher = publisher.patches_from(Arc::new(GateBases(Arc::clone(&gate))));
-        }
-        let publisher = publisher.build()?;
-        let notes = publisher.notes();
-
         // A local directory must not be cleaned while new envelopes can refer to any body.
         #[cfg(feature = "gpkg")]
         let _publisher_lock =
             geoclaim_shard::plumbing::PublisherLock::share(&self.job.connection).await?;
-        // The gate takes each event that it passes for sent. So it is right only if the whole batch is.
-        view.gate = None;
-        let sent_before = view.records.sent();
-        view.records.add_batch(publisher.counters());
-        let result = publisher.run([batch.source()]).await;
-        self.status.followed.published += view.records.sent() - sent_before;
+
+        let mut publisher = self.take_publisher(view).await?;
+        let bodies = publisher.engine.read_batch(batch.source()).await?;
         // A request for all columns holds for those of the first reading, and not for later ones.
         self.job.forgets_columns &= !view.columns.is_stored();
-        let report = result?;
 
-        let problems = std::mem::take(&mut *problems.lock());
+        let sent_before = view.records.sent;
+        let mut outcomes = std::collections::BTreeMap::new();
+        let mut answer = |index, outcome| {
+            view.records.sent += u64::from(outcome == RowOutcome::Published);
+            outcomes.insert(index, outcome);
+        };
+        let result = publisher
+            .engine
+            .publish_batch(bodies, budgets, &mut answer)
+            .await;
+        let events = view.records.sent - sent_before;
+        self.status.followed.published += events;
+        result?;
+
+        let problems: Vec<_> = outcomes
+            .values()
+            .filter_map(|outcome| match outcome {
+                RowOutcome::Unpublished(problem) => Some(problem.clone()),
+                _ => None,
+            })
+            .collect();
         let Some(rows) = batch.rows() else {
             if batch.is_empty() {
-                view.gate = Some(gate);
+                view.publisher = Some(publisher);
             }
             return Err(self.failure_among(&problems).into());
         };
-        if report.failed > 0 || report.read != rows.len() as u64 {
+        let has_failed = problems
+            .iter()
+            .any(|problem| problem.kind == ProblemKind::Failed);
+        if has_failed || !outcomes.keys().copied().eq(0..rows.len()) {
             return Err(self.failure_among(&problems).into());
         }
-        let mut losses = gate.replace_losses(GeometryLosses::default()).await;
-        view.gate = Some(gate);
+        let notes = publisher.engine.notes().all();
+        view.publisher = Some(publisher);
         self.has_started = true;
 
-        tracing::info!(
-            rows = report.read,
-            events = report.published,
-            "published the changed rows"
-        );
-        InputSameness::default()
-            .give_notes(notes.all(), &self.deletions.notices.without_repetitions());
-        view.columns.report(&self.deletions.notices);
-        self.note_rejections(&rows, problems);
-        for ReadRow { id, key } in rows {
-            view.released_geometries.remove(&id);
-            if losses.held.remove(&id) {
-                view.lost_geometries.insert(id, key);
-            } else {
-                view.lost_geometries.remove(&id);
-            }
+        tracing::info!(rows = rows.len(), events, "published the changed rows");
+        InputSameness::default().give_notes(notes, &self.topic.notices.without_repetitions());
+        view.columns.report(&self.topic.notices);
+        for (row, outcome) in rows.into_iter().zip(outcomes.into_values()) {
+            self.note_outcome(view, row, outcome);
         }
         Ok(())
     }
 
-    fn note_rejections(&mut self, rows: &[ReadRow], problems: Vec<Problem>) {
-        let ids = rows.iter().map(|row| &*row.id);
-        self.rejected
-            .update(ids, problems, |id, problem| match &self.job.on_problem {
-                Some(on_problem) => on_problem(problem),
-                None => {
-                    let cause = Fault::malformed(&problem.problem).one_line();
-                    tracing::warn!(
-                        id,
-                        cause,
-                        "cannot publish a row; its feature stays as it was"
-                    );
-                }
-            });
+    /// Remembers whether a row is rejected, or has lost its geometry. Reports a problem that is new for the row.
+    fn note_outcome(
+        &mut self,
+        view: &mut TableView,
+        ReadRow { id, key }: ReadRow,
+        outcome: RowOutcome,
+    ) {
+        if let RowOutcome::Unpublished(problem) = &outcome {
+            if self.rejected.add(&id, &problem.problem) {
+                self.report_rejection(&id, problem);
+            }
+        } else {
+            self.rejected.0.remove(&id);
+        }
+
+        view.released_geometries.lock().remove(&id);
+        if outcome == RowOutcome::Deferred {
+            view.lost_geometries.insert(id, key);
+        } else {
+            view.lost_geometries.remove(&id);
+        }
+    }
+
+    fn report_rejection(&self, id: &str, problem: &Problem) {
+        match &self.job.on_problem {
+            Some(on_problem) => on_problem(problem),
+            None => {
+                let cause = Fault::malformed(&problem.problem).one_line();
+                tracing::warn!(
+                    id,
+                    cause,
+                    "cannot publish a row; its feature stays as it was"
+                );
+            }
+        }
     }
 
     /// Returns why not all rows were published or rejected: an outage, or else what has ended the source.

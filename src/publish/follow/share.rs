@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use geoclaim_producer::{EventOrder, PublishSettings, publish::BodyRoom};
+use geoclaim_producer::{EventOrder, PublishSettings, publish::MemoryBudgets};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
@@ -37,7 +37,7 @@ pub(super) struct FollowerShare {
     /// The last answer, if there are several tables; `None` after a failure. A single one asks for itself.
     pub(super) commits: watch::Sender<Option<[String; 2]>>,
     /// Memory for the short batches. A long one has its own, because it can be stuck with all of it.
-    pub(super) room: Arc<BodyRoom>,
+    pub(super) room: Arc<MemoryBudgets>,
     long_tasks: [Arc<Semaphore>; 2],
     /// Sum of the weights of all budgets.
     weights: Arc<AtomicU64>,
@@ -57,7 +57,7 @@ impl FollowerShare {
             tables,
             interval: interval.max(LEAST_PAUSE),
             commits: watch::Sender::default(),
-            room: BodyRoom::new(settings, order),
+            room: MemoryBudgets::new(settings, order),
             long_tasks: LONG_TASKS.map(|count| Arc::new(Semaphore::new(count))),
             small_budget: Arc::new(Mutex::new(ScanBudget::new(&weights, tables))),
             weights,

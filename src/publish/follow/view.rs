@@ -2,14 +2,15 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 
 use geoclaim_common::clock::Stopwatch;
-use geoclaim_producer::{plumbing::RowList, publish::PublishCounters};
+use geoclaim_producer::{Publisher, plumbing::RowList};
 use geoclaim_shard::plumbing::LogSpan;
+use parking_lot::Mutex;
 
-use crate::publish::{changes::ChangeGate, columns::TopicColumns};
+use crate::publish::{changes::StateFilter, columns::TopicColumns};
 
 /// Two of the causes for which a view is forgotten.
 pub(super) const ROUTINE: &str = "a day has passed";
@@ -22,16 +23,22 @@ pub(super) struct TableView {
     pub(super) age: Stopwatch,
     /// `None` once the comparison has ended.
     pub(super) comparison: Option<Comparison>,
-    /// It knows the state, and the records that were sent since. `None` until the state is read, and after a
-    /// batch that the gate has seen and the topic may lack.
-    pub(super) gate: Option<Arc<ChangeGate>>,
+    /// `None` until the state is read, and after a batch that its filter has seen and the topic may lack.
+    pub(super) publisher: Option<Box<RowPublisher>>,
     pub(super) records: RecordCount,
     /// Number of features before the rows that are gone went. Rows that come meanwhile must not raise the limit.
     pub(super) existing: u64,
     /// Keys of the rows that have lost their geometry, by their ids. That counts as a deletion.
     pub(super) lost_geometries: HashMap<String, Box<str>>,
-    /// Ids of those that are read again, and then sent.
-    pub(super) released_geometries: HashSet<String>,
+    /// Ids of those that are read again, and then sent. The filter reads them.
+    pub(super) released_geometries: Arc<Mutex<HashSet<String>>>,
+}
+
+/// Publishes the batches of a table.
+pub(super) struct RowPublisher {
+    pub(super) engine: Publisher,
+    /// The change filter of the engine. It knows the state, and takes each event that it passes for sent.
+    pub(super) filter: Arc<StateFilter>,
 }
 
 /// A comparison of the whole table that has not ended.
@@ -50,9 +57,8 @@ pub(super) struct RecordCount {
     topic_id: String,
     /// Number of records that the topic has ever had when the count began.
     first: u64,
-    sent: u64,
-    /// Counters of the last batch, which `sent` does not include. That batch may have been dropped.
-    batch: Arc<PublishCounters>,
+    /// Number of the follower's records that the broker has acknowledged since.
+    pub(super) sent: u64,
 }
 
 fn records_of(span: &LogSpan) -> u64 {
@@ -65,26 +71,10 @@ impl RecordCount {
             topic_id: span.id.clone(),
             first: records_of(span),
             sent: 0,
-            batch: Arc::default(),
         }
     }
 
-    /// Returns the number of records that the broker has acknowledged.
-    pub(super) fn sent(&self) -> u64 {
-        self.sent + self.batch.published.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn add(&mut self, records: u64) {
-        self.sent += records;
-    }
-
-    /// Also counts the records of the publisher with these counters.
-    pub(super) fn add_batch(&mut self, counters: Arc<PublishCounters>) {
-        self.sent = self.sent();
-        self.batch = counters;
-    }
-
     pub(super) fn matches(&self, span: &LogSpan) -> bool {
-        span.has_id(&self.topic_id) && records_of(span) == self.first + self.sent()
+        span.has_id(&self.topic_id) && records_of(span) == self.first + self.sent
     }
 }

@@ -28,7 +28,7 @@ use crate::{
     },
     publish::{
         Problem, ProblemKind, Publisher, event::PreparedEvent, input::InputItem,
-        patch::LONGEST_WAIT, prepare::record_of, report::add, room::BodyShare,
+        memory::InputReservation, patch::LONGEST_WAIT, prepare::record_of, report::add,
     },
     put::PutReceipt,
 };
@@ -127,7 +127,7 @@ impl TopicRun {
             ForeignChange::Feature(feature) => feature.id.as_ref(),
             _ => None,
         };
-        match (&self.publisher.filter, record.key, id) {
+        match (&self.publisher.column_filter, record.key, id) {
             (Some(filter), Some(key), Some(id)) => filter.lock().check_key(columns_of_id(key, id)),
             _ => Ok(()),
         }
@@ -301,7 +301,7 @@ impl TopicRun {
             let raw =
                 raw.and_then(|mut body| publisher.withhold(&mut body, &own_ids).map(|()| body));
             let item = match raw {
-                Ok(raw) => Ok((raw, BodyShare::Held(budget.take(1).await))),
+                Ok(raw) => Ok((raw, InputReservation::Held(budget.take(1).await))),
                 Err(problem) => Err(problem),
             };
             let item = InputItem {

@@ -141,7 +141,7 @@ impl Publisher {
             failures += 1;
             // The bodies of the failed transaction must not become the bases of later patches.
             if let Some(patcher) = &run.publisher.patcher {
-                patcher.all_failed();
+                patcher.forget_bodies();
             }
             telemetry::retried("publish the records of a topic", &fault, failures);
             let state = RetryState {

@@ -222,9 +222,8 @@ impl Patcher {
         self.last.lock().remove(feature_id);
     }
 
-    /// Does the same for all features, after a transaction has failed.
-    #[cfg(feature = "kafka")]
-    pub(super) fn all_failed(&self) {
+    /// Forgets the last body of each feature, so that the topic is asked for it.
+    pub(super) fn forget_bodies(&self) {
         *self.last.lock() = LastBodies::default();
     }
 

@@ -15,13 +15,13 @@ use super::{EventOrder, PublishSettings};
 const SPOOLED_BODIES: u64 = 4_096;
 
 /// Share of a body in the memory budget.
-pub(super) enum BodyShare {
+pub(super) enum InputReservation {
     Held(Reservation),
     /// The request already waits in the queue of the budget.
     Requested(BoxFuture<'static, Reservation>),
 }
 
-impl BodyShare {
+impl InputReservation {
     /// Waits until the body has its share.
     pub(super) async fn granted(self) -> Reservation {
         match self {
@@ -45,7 +45,7 @@ impl AsRef<[u8]> for WaitingBytes {
 
 /// Budgets for the bodies in flight.
 #[derive(Debug)]
-pub struct BodyRoom {
+pub struct MemoryBudgets {
     order: EventOrder,
     /// For bodies below the inline limit.
     small: Budget,
@@ -60,7 +60,7 @@ pub struct BodyRoom {
     unwritable: Once,
 }
 
-impl BodyRoom {
+impl MemoryBudgets {
     /// With [`EventOrder::Feature`], uploads must not take the memory of the events that pass them. So
     /// small bodies have a quarter for themselves. A large one counts with at most half, which leaves room
     /// for further uploads, but not for a second one of its size.
@@ -105,10 +105,10 @@ impl BodyRoom {
 
     /// Waits until a body has its share of the memory, or else room in the spool. Pass that room to
     /// [`Self::spooled`].
-    pub(super) async fn reserve(&self, length: u64) -> (BodyShare, Option<Reservation>) {
+    pub(super) async fn reserve(&self, length: u64) -> (InputReservation, Option<Reservation>) {
         let (budget, bytes) = self.share_of(length);
         if !self.may_spool(length) {
-            return (BodyShare::Held(budget.take(bytes).await), None);
+            return (InputReservation::Held(budget.take(bytes).await), None);
         }
 
         let budget = budget.clone();
@@ -118,8 +118,8 @@ impl BodyRoom {
         let file_bytes = length.max(self.spool.max_bytes / SPOOLED_BODIES);
         tokio::select! {
             biased;
-            share = &mut request => (BodyShare::Held(share), None),
-            room = self.files.take(file_bytes) => (BodyShare::Requested(request), Some(room)),
+            share = &mut request => (InputReservation::Held(share), None),
+            room = self.files.take(file_bytes) => (InputReservation::Requested(request), Some(room)),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Gate: decides which events of a publisher are sent, and gives them their ids.
+//! The change filter decides which events of a publisher are sent, and gives them their ids.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -7,11 +7,22 @@ use geoclaim_sources::read::InputNotes;
 
 use super::PublishReport;
 
+/// What happens to an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FilterAction {
+    /// It is sent.
+    Send,
+    /// It would change nothing, or the run is dry.
+    Skip,
+    /// It changes its feature, but may not be sent yet.
+    Defer,
+}
+
 /// Decision about an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct GateDecision {
-    /// Whether the event is sent.
-    pub is_sent: bool,
+pub struct FilterDecision {
+    /// What happens to it.
+    pub action: FilterAction,
     /// Whether the input has had its feature before.
     pub is_repeated: bool,
 }
@@ -19,7 +30,7 @@ pub struct GateDecision {
 /// Replaces the history of a run, for a publisher that knows the state of its topic.
 ///
 /// An error of a method stops the run.
-pub trait EventGate: Send + Sync {
+pub trait ChangeFilter: Send + Sync {
     /// Does a part of the decision about an inline body in advance, on the thread that measures it.
     fn digest(&self, envelope: &Envelope) -> Option<i64>;
 
@@ -44,7 +55,7 @@ pub trait EventGate: Send + Sync {
         envelope: &'a mut Envelope,
         body: Option<&'a Bytes>,
         digest: Option<i64>,
-    ) -> BoxFuture<'a, Result<GateDecision, Fault>>;
+    ) -> BoxFuture<'a, Result<FilterDecision, Fault>>;
 
     /// Returns whether it sets the event ids. Otherwise the history of the run does.
     fn names_events(&self) -> bool;
