@@ -174,7 +174,7 @@ pub use publish::{
     PublishTablesJob, Published, PublishedTable,
 };
 #[cfg(feature = "postgis")]
-pub use publish::{Followed, TableFollower, TablesFollower};
+pub use publish::{Followed, TableFollower};
 #[cfg(feature = "kafka")]
 pub use {
     maintenance::{OpenAudit, OpenSweep, Referrers, SweepStatus, Swept},

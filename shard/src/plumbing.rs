@@ -17,6 +17,7 @@ pub use crate::{
         refusal::run_until_refused,
         selection::{Selection, handle::WantedSelection},
         stored_areas::{StoredArea, StoredWritten, restored_areas, stored_areas},
+        supervisor::{TableJob, pause_after_failures, supervise},
         variables::{KAFKA_PROPERTIES, expand_home},
         worker::{OrderedWork, Worker},
     },

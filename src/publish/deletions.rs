@@ -8,9 +8,7 @@ use std::{
     time::Duration,
 };
 
-use geoclaim_common::{
-    Clock as _, Envelope, Fault, clock::SystemClock, stream::EnvelopeWriter as _,
-};
+use geoclaim_common::{Clock as _, Envelope, Fault, clock::SystemClock};
 use geoclaim_producer::{EventMetadata, identity::EventIds, publish::record_of};
 
 use super::{late_deletions::remove_late, plain, topic::OpenTopic};

@@ -113,7 +113,9 @@ impl PublishKind {
 /// features it may only correct.
 fn filter_kind(job: &PublishJob, is_plain: bool, owner: Option<String>) -> Option<FilterKind> {
     Some(match (job.deletes_missing, is_plain, owner) {
-        (true, true, _) => FilterKind::PlainWhole,
+        (true, true, _) => FilterKind::PlainWhole {
+            sent_ids: Default::default(),
+        },
         (true, false, _) => FilterKind::Whole,
         (false, true, _) => return None,
         (false, false, Some(owner)) => FilterKind::Correct { owner },

@@ -38,7 +38,7 @@ use crate::{JobFuture, base::ProblemHandler};
 pub use changes::ChangeCounts;
 pub use feed::{FeedReceipt, FeedSender};
 #[cfg(feature = "postgis")]
-pub use follow::{Followed, TableFollower, TablesFollower};
+pub use follow::{Followed, TableFollower};
 #[cfg(feature = "listen")]
 pub use listen::{FeedListener, ListenAccess};
 pub use run::{OpenPublish, PublishStatus, Published};

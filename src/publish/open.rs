@@ -7,7 +7,7 @@ use geoclaim_common::{
     plumbing::warn_of_unusable_spool,
 };
 use geoclaim_producer::{
-    EventOrder, PublishSettings,
+    EventOrder,
     identity::{is_named, new_run},
 };
 use geoclaim_shard::plumbing::NoticeList;
@@ -34,19 +34,18 @@ impl PublishJob {
         Box::pin(async move {
             self.check()?;
             self.checked_event_timeout()?;
-            let settings = self.resolved_settings()?;
-            let (mut topic, entry) =
-                OpenTopic::open(&self, &settings, &self.first_notices()).await?;
-            warn_of_unusable_spool(&settings.spool);
+            self.resolve_settings()?;
+            let (mut topic, entry) = OpenTopic::open(&self, &self.first_notices()).await?;
+            warn_of_unusable_spool(&self.settings.spool);
 
             // All runs into a local topic share one name, unless the caller gives another.
-            let mut run = self.named_run();
-            if self.connection.place().is_local()
+            if self.run.is_none()
+                && self.connection.place().is_local()
                 && let Some(state) = &topic.state
             {
-                run.get_or_insert_with(|| format!("local-{}", state.span.id));
+                topic.settings.run = format!("local-{}", state.span.id);
+                self.run = Some(topic.settings.run.clone());
             }
-            topic.settings.run = run.clone().unwrap_or(settings.run);
             let topic = Arc::new(topic);
 
             // A whole input stores its choice only when it is accepted.
@@ -72,7 +71,7 @@ impl PublishJob {
             }
             if has_sources
                 && topic.is_plain
-                && let Some(run) = &run
+                && let Some(run) = &self.run
             {
                 publisher =
                     publisher.history(plain::history(&topic.connection, &topic.store, run).await?);
@@ -83,7 +82,7 @@ impl PublishJob {
                 && !self.is_dry_run
                 && let Some(state) = &topic.state
             {
-                let (bases, base_finder) = StateBases::new(state.clone(), &settings.spool);
+                let (bases, base_finder) = StateBases::new(state.clone(), &self.settings.spool);
                 publisher = publisher.patches_from(Arc::new(bases));
                 finder = Some(base_finder);
             }
@@ -105,7 +104,7 @@ impl PublishJob {
 
     /// Returns whether the job publishes a dataset again, so that only its changes need to be sent.
     pub(super) fn republishes(&self) -> bool {
-        let is_repeated = self.named_run().is_some() || self.connection.place().is_local();
+        let is_repeated = self.run.is_some() || self.connection.place().is_local();
         matches!(self.input, JobInput::Sources(_)) && (is_repeated || self.deletes_missing)
     }
 
@@ -164,18 +163,14 @@ impl PublishJob {
         }
     }
 
-    /// Returns the name that the caller has given to the run, in the job or in its settings.
-    fn named_run(&self) -> Option<String> {
-        self.run
-            .clone()
-            .or_else(|| is_named(&self.settings.run).then(|| self.settings.run.clone()))
-    }
-
-    /// Returns the settings with those of the methods and of the connection, if they are valid.
-    pub(super) fn resolved_settings(&self) -> Result<PublishSettings, Fault> {
-        let mut settings = self.settings.clone();
+    /// Completes the settings with the run, the compression and what the connection says, and validates them.
+    pub(super) fn resolve_settings(&mut self) -> Result<(), Fault> {
+        let settings = &mut self.settings;
+        if is_named(&settings.run) {
+            self.run.get_or_insert_with(|| settings.run.clone());
+        }
         // Two jobs with a copy of the same settings are two runs.
-        settings.run = self.named_run().unwrap_or_else(new_run);
+        settings.run = self.run.clone().unwrap_or_else(new_run);
 
         let configured_compression = settings.zstd_level.map(Compression::Zstd);
         settings.zstd_level = match self
@@ -194,7 +189,6 @@ impl PublishJob {
         if let Some(kafka) = self.connection.place().kafka() {
             settings.delivery_timeout = Some(kafka.delivery_timeout()?);
         }
-        settings.validate(None)?;
-        Ok(settings)
+        settings.validate(None)
     }
 }

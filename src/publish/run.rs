@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     fmt,
     sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
@@ -137,19 +136,6 @@ impl PublishState {
             "published the events"
         );
         Ok(self.report.get_or_init(|| report))
-    }
-
-    /// Gives a notice for each kind of note when it first arises.
-    async fn give_new_notes(&self) -> Infallible {
-        let mut reported_kinds = BTreeSet::new();
-        loop {
-            tokio::time::sleep(NOTE_INTERVAL).await;
-            for note in self.input_notes.all() {
-                if reported_kinds.insert(note.kind) {
-                    self.notices.give(Notice::Input(note));
-                }
-            }
-        }
     }
 }
 
@@ -360,11 +346,23 @@ impl OpenPublish {
                 _ => std::future::pending().await,
             }
         };
+        // An input that may never end names each undecided column and each kind of note when it first comes.
+        let reporting = async {
+            let mut reported_kinds = BTreeSet::new();
+            loop {
+                tokio::time::sleep(NOTE_INTERVAL).await;
+                parts.columns.report(&status.notices);
+                for note in status.input_notes.all() {
+                    if is_endless && reported_kinds.insert(note.kind) {
+                        status.notices.give(Notice::Input(note));
+                    }
+                }
+            }
+        };
         let report = tokio::select! {
             report = publishing => report,
             never = snapshots => match never {},
-            never = status.give_new_notes(), if is_endless => match never {},
-            never = parts.report_new_columns(), if whole_input.is_none() => match never {},
+            never = reporting, if whole_input.is_none() => never,
             refusal = topic.topic_writer.replaced() => Err(refusal),
         };
         drop(finder_task);
@@ -430,16 +428,6 @@ impl OpenPublish {
             (_, Err(fault)) if fault.kind != FaultKind::Malformed => Err(fault),
             (Some(problem), _) => Err(not_published(report, problem)),
             (None, result) => result.map(|()| self.status.now()),
-        }
-    }
-}
-
-impl PublishParts {
-    /// Names each undecided column of an input that may never end, when it first comes.
-    async fn report_new_columns(&self) -> Infallible {
-        loop {
-            tokio::time::sleep(NOTE_INTERVAL).await;
-            self.columns.report(&self.topic.notices);
         }
     }
 }

@@ -3,7 +3,6 @@
 use geoclaim_common::{
     Fault, Setting,
     kafka::{DEFAULT_MESSAGE_BYTES, KafkaTopic, TransactionalWriter, readable_partitions},
-    stream::EnvelopeWriter as _,
 };
 use geoclaim_producer::{
     EventOrder, IdRule, PublishReport, Publisher, publish::from_topic::FeatureTopic,

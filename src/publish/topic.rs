@@ -14,9 +14,7 @@ use geoclaim_shard::{
     plumbing::{CurrentState, NoticeList, Upkeep, WriterEntry, is_dataset, span},
 };
 
-use super::{
-    JobInput, PublishJob, columns::TopicColumns, plain::SentFeatures, writer::TopicWriter,
-};
+use super::{JobInput, PublishJob, columns::TopicColumns, writer::TopicWriter};
 use crate::{CopyGap, Notice, StateProgress, topics::TopicPlace};
 
 /// Pause between two attempts of an independent feed to open the store.
@@ -27,7 +25,7 @@ pub(super) struct OpenTopic {
     pub(super) connection: Connection,
     pub(super) settings: PublishSettings,
     pub(super) store: Store,
-    pub(super) writer: Arc<SentFeatures>,
+    pub(super) writer: Arc<dyn EnvelopeWriter>,
     pub(super) topic_writer: TopicWriter,
     /// The state when the topic was opened. The records of a plain topic stand in for it. `None` for a dry run
     /// whose topic does not exist yet.
@@ -44,11 +42,10 @@ impl OpenTopic {
     /// returns what the file of the writer has.
     pub(super) async fn open(
         job: &PublishJob,
-        settings: &PublishSettings,
         notices: &NoticeList,
     ) -> Result<(Self, WriterEntry), Fault> {
         if job.is_dry_run {
-            return Self::open_dry(job, settings, notices).await;
+            return Self::open_dry(job, notices).await;
         }
         let connection = &job.connection;
         // A lifecycle rule of the bucket would delete the bodies that a state needs for good.
@@ -56,12 +53,10 @@ impl OpenTopic {
         let writer = place_of_writer(job)
             .writer_of_new(connection.topic_name(), job.new_partitions, may_keep_state)
             .await?;
-        settings.validate(writer.topic().max_record_bytes)?;
+        job.settings.validate(writer.topic().max_record_bytes)?;
 
         loop {
-            match Self::open_store(job, settings, notices, Arc::clone(&writer), may_keep_state)
-                .await
-            {
+            match Self::open_store(job, notices, Arc::clone(&writer), may_keep_state).await {
                 // A service outlasts an outage at its start, as it does a later one.
                 Err(fault) if job.is_independent && fault.kind == FaultKind::Unavailable => {
                     tracing::warn!(cause = fault.one_line(), "cannot start yet; trying again");
@@ -75,7 +70,6 @@ impl OpenTopic {
     /// Opens the store, checks the writer of the topic, and finds its state.
     async fn open_store(
         job: &PublishJob,
-        settings: &PublishSettings,
         notices: &NoticeList,
         writer: Arc<dyn EnvelopeWriter>,
         may_keep_state: bool,
@@ -117,7 +111,7 @@ impl OpenTopic {
             && job.deletes_missing
             && let Some(kafka) = connection.place().kafka()
         {
-            kafka.keep_own_records(topic, &settings.spool);
+            kafka.keep_own_records(topic, &job.settings.spool);
         }
         if !uses_state && !state.span.is_compacted {
             if matches!(job.input, JobInput::Feed(_)) {
@@ -129,14 +123,14 @@ impl OpenTopic {
 
         let topic = Self {
             connection: connection.clone(),
-            settings: settings.clone(),
+            settings: job.settings.clone(),
             store,
-            writer: SentFeatures::new(writer, job.deletes_missing && !uses_state),
+            writer,
             topic_writer,
             state: Some(state),
             is_plain: !uses_state,
             is_dry_run: false,
-            progress: StateProgress::default().in_spool(&settings.spool),
+            progress: StateProgress::default().in_spool(&job.settings.spool),
             notices: notices.clone(),
         };
         Ok((topic, entry))
@@ -145,7 +139,6 @@ impl OpenTopic {
     /// Finds the state for a dry run, and creates nothing.
     async fn open_dry(
         job: &PublishJob,
-        settings: &PublishSettings,
         notices: &NoticeList,
     ) -> Result<(Self, WriterEntry), Fault> {
         let connection = &job.connection;
@@ -171,14 +164,14 @@ impl OpenTopic {
         let (topic_writer, entry) = TopicWriter::open(job, &store).await?;
         let topic = Self {
             connection: connection.clone(),
-            settings: settings.clone(),
+            settings: job.settings.clone(),
             store,
-            writer: SentFeatures::new(Arc::new(MemoryTopic::new()), false),
+            writer: Arc::new(MemoryTopic::new()),
             topic_writer,
             state,
             is_plain: false,
             is_dry_run: true,
-            progress: StateProgress::default().in_spool(&settings.spool),
+            progress: StateProgress::default().in_spool(&job.settings.spool),
             notices: notices.clone(),
         };
         Ok((topic, entry))

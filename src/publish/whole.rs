@@ -20,7 +20,7 @@ use geoclaim_shard::plumbing::{DeleteLimit, is_within_limit};
 
 use super::{
     PublishJob,
-    changes::StateFilter,
+    changes::{FilterKind, StateFilter},
     columns::TopicColumns,
     deletions::{BATCH, DeletionTally, delete_missing, delete_named},
     plain,
@@ -162,7 +162,6 @@ impl WholeInput {
             return Err(refusal.clone());
         }
         let topic = &*self.topic;
-        let sent_ids = topic.writer.take_ids();
         // First, so that the features are not also missing.
         let named_ids = delete_named(topic, &self.named, tally).await?;
         check_whole(report, missing_pages)?;
@@ -190,22 +189,19 @@ impl WholeInput {
                 .with_features(move |features, _| features.missing(cursor, BATCH))
                 .await?;
             next = next_cursor;
-            if sent_ids.is_some() {
+            if topic.is_plain {
                 plain::forget(&topic.store, &ids).await?;
             }
             delete_missing(topic, ids, tally).await?;
         }
 
         // In a plain topic, the next whole input needs the list. A state takes its place.
-        if sent_ids.is_some() || (self.has_list.load(Ordering::Relaxed) && !topic.is_dry_run) {
-            write_feature_list(
-                &topic.store,
-                topic.connection.topic_name(),
-                &sent_ids.unwrap_or_default(),
-            )
-            .await?;
-        }
-        Ok(())
+        let listed_ids = match &self.filter.kind {
+            FilterKind::PlainWhole { sent_ids } => std::mem::take(&mut *sent_ids.lock()),
+            _ if self.has_list.load(Ordering::Relaxed) && !topic.is_dry_run => Default::default(),
+            _ => return Ok(()),
+        };
+        write_feature_list(&topic.store, topic.connection.topic_name(), &listed_ids).await
     }
 }
 

@@ -273,7 +273,7 @@ impl LoadPublisher {
             version_property: Some("version".to_owned()),
             ..self.settings.publish.clone()
         };
-        let publisher = Publisher::builder(store, Arc::clone(&writer))
+        let publisher = Publisher::builder(store, Arc::clone(&writer) as _)
             .settings(settings)
             .order(self.order)
             // No later run has this name, so the store need not keep its history.

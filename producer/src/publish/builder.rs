@@ -26,7 +26,7 @@ pub struct PublisherBuilder {
 
 impl Publisher {
     /// Starts building a publisher that stores bodies in `store` and sends records to `writer`.
-    pub fn builder(store: Store, writer: Arc<impl EnvelopeWriter + 'static>) -> PublisherBuilder {
+    pub fn builder(store: Store, writer: Arc<dyn EnvelopeWriter>) -> PublisherBuilder {
         let publisher = Self {
             store,
             writer,

@@ -12,6 +12,7 @@ pub(crate) mod refusal;
 pub(crate) mod rings;
 pub(crate) mod selection;
 pub(crate) mod stored_areas;
+pub(crate) mod supervisor;
 pub(crate) mod variables;
 pub(crate) mod verified;
 pub(crate) mod worker;

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, convert::Infallible, future::pending, sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use geoclaim_common::{
     Fault, Setting,
     clock::Stopwatch,
-    fault::{RetrySettings, pause},
     store::{self, Store},
     task::in_task,
     telemetry::{self, TopicScope},
@@ -24,7 +24,10 @@ use super::{
 };
 use crate::{
     SelectionHandle,
-    base::boxed::{Shutdown, forward_shutdown},
+    base::{
+        boxed::{Shutdown, forward_shutdown},
+        supervisor::{TableJob, supervise},
+    },
     notice::NoticeList,
     sink::SinkUrl,
     template::TopicTemplate,
@@ -33,8 +36,7 @@ use crate::{
 /// Time between two looks for new topics.
 const LIST_INTERVAL: Duration = Duration::from_secs(15);
 
-/// First and longest pause before a job starts again.
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
+/// Longest pause before a job starts again.
 const LONGEST_PAUSE: Duration = Duration::from_secs(40);
 
 /// Time for which a job must run before its earlier failures no longer count.
@@ -218,48 +220,14 @@ impl TableJobs {
 
     /// Runs the job of a table until it ends without a failure. A job that has an end runs once.
     async fn keep_running(self: Arc<Self>, table: String) {
-        let pauses = RetrySettings {
-            first_pause: FIRST_PAUSE,
-            max_pause: LONGEST_PAUSE,
-            ..RetrySettings::default()
+        let mut job = ConsumedTable {
+            jobs: &self,
+            table: &table,
+            steady_time: STEADY_TIME,
+            was_short: false,
         };
-        let mut steady_time = STEADY_TIME;
-        let mut was_short = false;
-        loop {
-            let started = Stopwatch::start();
-            let Err(cause) = self.run_once(&table, steady_time).await else {
-                return;
-            };
-            // A job that fails late in each run must not count as healed in between.
-            let is_short = started.elapsed() < LONG_RUN;
-            steady_time = STEADY_TIME;
-            if std::mem::replace(&mut was_short, is_short) && is_short {
-                steady_time += started.elapsed() * 2;
-            }
-
-            let mut fault = cause.clone();
-            fault.detail = format!("cannot consume {}: {cause}", self.status.topic_of(&table));
-            let failures = self.status_of(&table).fail(&fault);
-            if self.is_hopeless(&table).await {
-                self.control.stop();
-            }
-            if self.job.has_end() || self.control.is_stopped() {
-                return;
-            }
-
-            if failures == 1 {
-                tracing::error!(
-                    detail = cause.one_line(),
-                    "the job of the table has failed; starting it again"
-                );
-            }
-            telemetry::retried("consume a table", &cause, failures);
-            let waiting = async {
-                tokio::time::sleep(pause(failures, &pauses)).await;
-                self.wait_until_listed(&table).await;
-            };
-            self.unless_stopped(waiting).await;
-        }
+        // The status of the table has the failure.
+        let _ = supervise(&mut job, LONGEST_PAUSE, self.control.stopped()).await;
     }
 
     /// Returns whether the failure of a table must end all jobs.
@@ -284,16 +252,6 @@ impl TableJobs {
                 .values()
                 .all(TableJobStatus::cannot_start);
         !self.job.has_end() && (needs_empty_sink || has_no_start)
-    }
-
-    /// Waits while the store has forgotten the topic of a table, which then counts as no failure.
-    async fn wait_until_listed(&self, table: &str) {
-        while !self.listed.lock().contains(table) {
-            self.status_of(table).end_failure();
-            self.status_of(table).is_forgotten = true;
-            tokio::time::sleep(LOOK_INTERVAL).await;
-        }
-        self.status_of(table).is_forgotten = false;
     }
 
     /// Runs the job of a table. Its earlier failures no longer count after `steady_time`.
@@ -358,5 +316,63 @@ impl TableJobs {
             Some(chosen) => Ok(chosen.clone()),
             None => self.template.tables_in(&self.store).await,
         }
+    }
+}
+
+/// The job of one table, across its runs.
+struct ConsumedTable<'a> {
+    jobs: &'a TableJobs,
+    table: &'a str,
+    /// Time for which the next run must last before the earlier failures no longer count.
+    steady_time: Duration,
+    /// Whether the last run has failed before [`LONG_RUN`].
+    was_short: bool,
+}
+
+#[async_trait]
+impl TableJob for ConsumedTable<'_> {
+    async fn run(&mut self) -> Result<(), Fault> {
+        self.jobs.run_once(self.table, self.steady_time).await
+    }
+
+    async fn fail(&mut self, cause: &Fault, run_time: Duration) -> Option<u32> {
+        let Self { jobs, table, .. } = *self;
+        // A job that fails late in each run must not count as healed in between.
+        let is_short = run_time < LONG_RUN;
+        self.steady_time = STEADY_TIME;
+        if self.was_short && is_short {
+            self.steady_time += run_time * 2;
+        }
+        self.was_short = is_short;
+
+        let mut fault = cause.clone();
+        fault.detail = format!("cannot consume {}: {cause}", jobs.status.topic_of(table));
+        let failures = jobs.status_of(table).fail(&fault);
+        if jobs.is_hopeless(table).await {
+            jobs.control.stop();
+        }
+        if jobs.job.has_end() || jobs.control.is_stopped() {
+            return None;
+        }
+
+        if failures == 1 {
+            tracing::error!(
+                detail = cause.one_line(),
+                "the job of the table has failed; starting it again"
+            );
+        }
+        telemetry::retried("consume a table", cause, failures);
+        Some(failures)
+    }
+
+    /// Waits while the store has forgotten the topic of a table, which then counts as no failure.
+    async fn prepare_restart(&mut self) {
+        let Self { jobs, table, .. } = *self;
+        while !jobs.listed.lock().contains(table) {
+            jobs.status_of(table).end_failure();
+            jobs.status_of(table).is_forgotten = true;
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+        jobs.status_of(table).is_forgotten = false;
     }
 }

@@ -68,8 +68,11 @@ pub(super) enum FilterKind {
     Correct { owner: String },
     /// Updates it with the whole dataset, and collects the doubts by which that is judged before anything is sent.
     Whole,
-    /// Collects the same doubts from the records of a plain topic. Each event is sent.
-    PlainWhole,
+    /// Collects the same doubts from the records of a plain topic. Each event is sent. The next whole input needs
+    /// the `sent_ids`, because the records can expire.
+    PlainWhole {
+        sent_ids: parking_lot::Mutex<HashSet<String>>,
+    },
     /// Meets a feature again with each edit, and compares that with its last event. A lost geometry counts as a
     /// deletion, so it is deferred unless its id is `released`.
     #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
@@ -81,12 +84,15 @@ pub(super) enum FilterKind {
 impl FilterKind {
     /// Returns whether an event can count as unchanged.
     fn compares(&self) -> bool {
-        !matches!(self, Self::Append | Self::PlainWhole)
+        !matches!(self, Self::Append | Self::PlainWhole { .. })
     }
 
     /// Returns whether the input is the whole dataset.
     fn is_whole(&self) -> bool {
-        matches!(self, Self::Whole | Self::PlainWhole | Self::Follow { .. })
+        matches!(
+            self,
+            Self::Whole | Self::PlainWhole { .. } | Self::Follow { .. }
+        )
     }
 }
 
@@ -172,7 +178,7 @@ impl StateFilter {
         let state = match (&self.kind, &topic.state) {
             (FilterKind::Append, _) | (_, None) => None,
             // A lifecycle rule of the bucket may have deleted the snapshots of a plain topic.
-            (FilterKind::PlainWhole, Some(earlier)) => {
+            (FilterKind::PlainWhole { .. }, Some(earlier)) => {
                 Some(earlier.again().await?.without_snapshot())
             }
             (_, Some(earlier)) => Some(earlier.again().await?),
@@ -359,7 +365,8 @@ impl StateFilter {
                 }
             }
             FilterKind::Whole => inner.note_doubts(event, self.keeps_ids).await?,
-            FilterKind::PlainWhole => {
+            FilterKind::PlainWhole { sent_ids } => {
+                sent_ids.lock().insert(id.clone());
                 inner.note_doubts(event, self.keeps_ids).await?;
                 return Ok(FilterAction::Send);
             }
@@ -571,7 +578,7 @@ impl ChangeFilter for StateFilter {
 
     fn needs_body(&self, event: Envelope) -> BoxFuture<'_, Result<bool, Fault>> {
         Box::pin(async move {
-            if self.is_dry_run || matches!(self.kind, FilterKind::PlainWhole) {
+            if self.is_dry_run || matches!(self.kind, FilterKind::PlainWhole { .. }) {
                 return Ok(false);
             }
             let mut inner = self.inner.lock().await;
@@ -609,6 +616,6 @@ impl ChangeFilter for StateFilter {
     }
 
     fn names_events(&self) -> bool {
-        !matches!(self.kind, FilterKind::PlainWhole)
+        !matches!(self.kind, FilterKind::PlainWhole { .. })
     }
 }

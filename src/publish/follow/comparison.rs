@@ -9,27 +9,24 @@ use geoclaim_producer::{history::write_feature_list, plumbing::FollowSetback};
 use geoclaim_shard::plumbing::span;
 
 use super::{
-    TableFollower,
+    TableRounds,
     hold::DeletionHold,
     open::open_list,
     view::{Comparison, ROUTINE, RecordCount, TableView},
 };
-use crate::publish::{columns::TopicColumns, topic::OpenTopic, upkeep::confirm};
+use crate::publish::{columns::TopicColumns, upkeep::confirm};
 
 /// Cost that even the comparison of an empty table counts.
 const LEAST_COST: Duration = Duration::from_millis(500);
 
-impl TableFollower {
+impl TableRounds {
     /// Returns a view that knows no row yet.
     pub(super) async fn begin_comparison(&mut self) -> Result<TableView, FollowSetback> {
         let now = match span(&self.job.connection).await {
             Ok(now) if now.has_id(&self.topic_id) => now,
             _ => {
-                let OpenTopic {
-                    settings, notices, ..
-                } = &self.topic;
                 let now;
-                (self.topic, now) = self.job.open_for_follower(settings, notices).await?;
+                (self.topic, now) = self.job.open_for_follower(&self.topic.notices).await?;
                 self.topic_id.clone_from(&now.id);
                 now
             }

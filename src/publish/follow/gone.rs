@@ -6,10 +6,10 @@ use geoclaim_common::{envelope::check_id, limits};
 use geoclaim_producer::plumbing::FollowSetback;
 use geoclaim_shard::plumbing::is_within_limit;
 
-use super::{TableFollower, hold::DeletionHold, view::TableView};
+use super::{TableRounds, hold::DeletionHold, view::TableView};
 use crate::publish::deletions::{BATCH, DeletionTally, delete_missing};
 
-impl TableFollower {
+impl TableRounds {
     /// Sends the deletions that may go out. The others are then in the hold.
     pub(super) async fn delete_gone(&mut self, view: &mut TableView) -> Result<(), FollowSetback> {
         // A row with an invalid id was never published.

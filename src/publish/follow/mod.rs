@@ -5,8 +5,8 @@
 //! the state. So forgetting the view repairs whatever has happened.
 //!
 //! `open` has the refusals, this file the turn and the failures, and `round` the steps of a round. Those are in
-//! `comparison`, `publisher`, `rows` and `gone`. `hold` has the deletions that wait. `tables` runs several of these jobs, and `share`
-//! has what they have in common.
+//! `comparison`, `publisher`, `rows` and `gone`. `hold` has the deletions that wait. `tables` supervises one or several of
+//! these jobs, and `share` has what they have in common.
 
 mod comparison;
 mod gone;
@@ -22,23 +22,23 @@ mod status;
 mod tables;
 mod view;
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt as _, future::Shared};
+use futures_util::future::Shared;
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, telemetry::metrics};
 use geoclaim_producer::plumbing::{FollowSetback, FollowedTable};
-use geoclaim_shard::plumbing::{Shutdown, Turn, run_until_refused};
+use geoclaim_shard::plumbing::{Shutdown, Turn, pause_after_failures};
 use tokio::sync::Mutex;
 
 use super::{PublishJob, topic::OpenTopic};
-use crate::{JobFuture, Notice};
+use crate::Notice;
 use hold::DeletionHold;
 use pace::{RepeatPause, ScanBudget};
 use rejected::RejectedRows;
 use share::FollowerShare;
 pub use status::Followed;
 use status::FollowerStatus;
-pub use tables::TablesFollower;
+pub use tables::TableFollower;
 use view::TableView;
 
 /// Pause between two attempts to get the turn. A second follower can wait for months, and each attempt takes
@@ -48,20 +48,14 @@ const TURN_PAUSE: Duration = Duration::from_secs(5);
 /// Time for which a shutdown waits for the round that it meets. Dropping that is as safe as a kill.
 const LAST_ROUND: Duration = Duration::from_secs(10);
 
-/// Pauses after failures in a row, in seconds. The last one is repeated.
-const FAILURE_PAUSES: [u64; 4] = [1, 3, 5, 10];
+/// Longest pause after a failure.
+const LONGEST_FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Number of failures in a row after which a follower offers its turn. Another one may reach what it does not.
-const FAILURES_PER_TURN: usize = 10;
+const FAILURES_PER_TURN: u32 = 10;
 
-/// Returns the pause after this number of earlier failures in a row.
-fn failure_pause(failures: usize) -> Duration {
-    Duration::from_secs(FAILURE_PAUSES[failures.min(FAILURE_PAUSES.len() - 1)])
-}
-
-/// Job that keeps a topic equal to a table. Made by [`PublishJob::follow`].
-#[must_use = "a job does nothing until `run_until` is called"]
-pub struct TableFollower {
+/// Keeps one topic equal to its table.
+struct TableRounds {
     /// The options. Its input has become `table`.
     job: PublishJob,
     table: Arc<FollowedTable>,
@@ -90,7 +84,7 @@ pub struct TableFollower {
     hold: Option<DeletionHold>,
     status: FollowerStatus,
     /// Number of failures since the last round.
-    failures: usize,
+    failures: u32,
     /// Whether it has offered its turn for these failures.
     has_given_up: bool,
     /// Whether it has published a batch, or has waited for another follower. No failure of a round then ends it.
@@ -99,30 +93,8 @@ pub struct TableFollower {
     round_lock: Arc<Mutex<()>>,
 }
 
-impl TableFollower {
-    /// Waits until no other follower of the topic is sending, and runs rounds until `shutdown` completes. A failed
-    /// round is logged, and the next one continues its work.
-    ///
-    /// # Errors
-    /// - An error before the first rows are published, unless it is an outage or the job has had to wait.
-    /// - The refusal of a topic that was handed to another writer.
-    /// - The refusal of brokers, or of a database, that have accepted no login for five minutes.
-    pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Followed, Fault> {
-        let connection = self.job.connection.clone();
-        run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await
-    }
-
-    #[inline(never)]
-    fn boxed_run(mut self, shutdown: Shutdown) -> JobFuture<Followed> {
-        Box::pin(async move {
-            tokio::select! {
-                never = self.status.show_age() => match never {},
-                ended = self.run(shutdown.shared()) => ended?,
-            }
-            Ok(self.status.followed)
-        })
-    }
-
+impl TableRounds {
+    /// Runs rounds whenever it has the lease, until the shutdown, or until an error that no further round can mend.
     async fn run(&mut self, shutdown: Shared<Shutdown>) -> Result<(), Fault> {
         let topic_writer = self.topic.topic_writer.clone();
         tokio::select! {
@@ -242,7 +214,7 @@ impl TableFollower {
         self.status.followed.complete = false;
         let is_replaced = fault.settings().contains(&Setting::Writer);
         let is_first_error = !self.has_started && fault.kind != FaultKind::Unavailable;
-        if is_replaced || is_first_error || self.table.is_refused() {
+        if is_replaced || is_first_error || self.share.session.is_refused() {
             return Err(fault);
         }
 
@@ -250,15 +222,7 @@ impl TableFollower {
             .increment(1);
         tracing::warn!(cause = fault.one_line(), "the round has failed");
         self.failures += 1;
-        tokio::time::sleep(failure_pause(self.failures - 1)).await;
+        pause_after_failures(self.failures, LONGEST_FAILURE_PAUSE).await;
         Ok(())
-    }
-}
-
-impl fmt::Debug for TableFollower {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TableFollower")
-            .field("table", &self.table.name())
-            .finish_non_exhaustive()
     }
 }

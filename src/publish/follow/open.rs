@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{Fault, Setting, clock::Stopwatch, plumbing::warn_of_unusable_spool};
 use geoclaim_producer::{
-    PublishSettings,
     plumbing::{FollowSetback, FollowedTable, RowList},
     read::EventUnit,
 };
@@ -13,7 +12,10 @@ use geoclaim_shard::{
     topics::blocking,
 };
 
-use super::{FollowerShare, FollowerStatus, RejectedRows, RepeatPause, TableFollower};
+use super::{
+    FollowerShare, FollowerStatus, RejectedRows, RepeatPause, TableRounds,
+    tables::{TableFollower, TableStart},
+};
 use crate::{
     JobFuture,
     publish::{JobInput, PublishJob, topic::OpenTopic},
@@ -40,21 +42,29 @@ impl PublishJob {
     #[inline(never)]
     fn boxed_follow(mut self, interval: Duration) -> JobFuture<TableFollower> {
         Box::pin(async move {
-            let settings = self.followable_settings()?;
+            self.check_followable()?;
             let sources = match std::mem::replace(&mut self.input, JobInput::Nothing) {
                 JobInput::Sources(sources) => Some(sources),
                 _ => None,
             };
-            let table = FollowedTable::of(sources.into_iter().flatten(), settings.id_rule.clone())?;
-            let share = FollowerShare::new(1, interval, &settings, self.order);
-            TableFollower::open(self, settings, table, share).await
+            let table =
+                FollowedTable::of(sources.into_iter().flatten(), self.settings.id_rule.clone())?;
+            let share = FollowerShare::new(&self, Arc::clone(&table.session), 1, interval);
+            let connection = self.connection.clone();
+            let rounds = TableRounds::open(self, table, Arc::clone(&share)).await?;
+            Ok(TableFollower {
+                connection,
+                share,
+                tables: vec![TableStart::Open(rounds)],
+            })
         })
     }
 
-    /// Returns the settings, unless they do not fit a follower.
-    pub(super) fn followable_settings(&self) -> Result<PublishSettings, Fault> {
+    /// Resolves the settings, and fails if they do not fit a follower.
+    pub(super) fn check_followable(&mut self) -> Result<(), Fault> {
         self.check()?;
-        let settings = self.resolved_settings()?;
+        self.resolve_settings()?;
+        let settings = &self.settings;
         if !self.deletes_missing {
             let detail = "cannot follow a table without deleting missing features: copies would keep its deleted rows; hint: allow that";
             return Err(Fault::configuration(detail).about(Setting::DeleteMissing));
@@ -85,17 +95,16 @@ impl PublishJob {
             Some((_, rest)) => Err(Fault::configuration(format!(
                 "cannot follow a table {rest}"
             ))),
-            None => Ok(settings),
+            None => Ok(()),
         }
     }
 
     /// Opens the topic and the store, and enters the writer. Also returns the span of the topic.
     pub(super) async fn open_for_follower(
         &self,
-        settings: &PublishSettings,
         notices: &NoticeList,
     ) -> Result<(OpenTopic, LogSpan), Fault> {
-        let (mut topic, _) = OpenTopic::open(self, settings, notices).await?;
+        let (mut topic, _) = OpenTopic::open(self, notices).await?;
         // Each comparison finds the state again.
         let (Some(state), false) = (topic.state.take(), topic.is_plain) else {
             return Err(plain_topic());
@@ -105,14 +114,13 @@ impl PublishJob {
     }
 }
 
-impl TableFollower {
+impl TableRounds {
     /// Checks the table, and opens the topic and the store.
     pub(super) async fn open(
         job: PublishJob,
-        settings: PublishSettings,
         table: FollowedTable,
         share: Arc<FollowerShare>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Box<Self>, Fault> {
         let table = Arc::new(table);
         // A follower that must wait would find a wrong table only when it takes over. The rounds deal with
         // the other setbacks.
@@ -120,11 +128,9 @@ impl TableFollower {
             return Err(fault);
         }
 
-        warn_of_unusable_spool(&settings.spool);
-        let (topic, span) = job
-            .open_for_follower(&settings, &job.first_notices())
-            .await?;
-        Ok(Self {
+        warn_of_unusable_spool(&job.settings.spool);
+        let (topic, span) = job.open_for_follower(&job.first_notices()).await?;
+        Ok(Box::new(Self {
             status: FollowerStatus::new(job.connection.topic_name()),
             rejected: RejectedRows::default(),
             topic_id: span.id,
@@ -146,7 +152,7 @@ impl TableFollower {
             has_given_up: false,
             has_started: false,
             round_lock: Arc::default(),
-        })
+        }))
     }
 }
 

@@ -8,7 +8,7 @@ use geoclaim_producer::{history::read_feature_list, plumbing::FollowSetback, pub
 use geoclaim_shard::plumbing::{CurrentState, KnownFeatures};
 
 use super::{
-    TableFollower,
+    TableRounds,
     open::plain_topic,
     view::{FOREIGN_RECORDS, RowPublisher, TableView},
 };
@@ -32,7 +32,7 @@ impl PatchBases for FilterBases {
     }
 }
 
-impl TableFollower {
+impl TableRounds {
     /// Lets the view have a publisher.
     pub(super) async fn prepare_publisher(
         &mut self,

@@ -11,7 +11,7 @@ use geoclaim_shard::{
 use tokio::sync::Mutex;
 
 use super::{
-    TableFollower,
+    TableRounds,
     share::CHECK_INTERVAL,
     view::{FOREIGN_RECORDS, ROUTINE, TableView},
 };
@@ -23,7 +23,7 @@ const VIEW_LIFETIME: Duration = Duration::from_secs(86_400);
 /// Pause after a round has found the table locked.
 const LOCK_PAUSE: Duration = Duration::from_millis(200);
 
-impl TableFollower {
+impl TableRounds {
     /// Runs rounds until one has a setback. The first one compares the whole table if there is no view.
     pub(super) async fn run_rounds(&mut self) -> Result<Infallible, FollowSetback> {
         let share = Arc::clone(&self.share);

@@ -10,12 +10,12 @@ use geoclaim_producer::{
 };
 use geoclaim_shard::plumbing::InputSameness;
 
-use super::{TableFollower, view::TableView};
+use super::{TableRounds, view::TableView};
 
 /// Number of rows from which a batch counts as long work.
 const LONG_BATCH: usize = 100;
 
-impl TableFollower {
+impl TableRounds {
     /// Returns when each row that is due is published or rejected, or has left the table since its listing.
     pub(super) async fn publish_due_rows(
         &mut self,

@@ -1,15 +1,21 @@
 //! What the tables of one follower share. A single table has all of it for itself.
 
 use std::{
-    sync::{Arc, atomic::AtomicU64},
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize},
+    },
     time::Duration,
 };
 
-use geoclaim_producer::{EventOrder, PublishSettings, publish::MemoryBudgets};
+use geoclaim_common::task::blocking;
+use geoclaim_producer::{plumbing::TableSession, publish::MemoryBudgets};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use super::pace::ScanBudget;
+use crate::publish::PublishJob;
 
 /// Numbers of the small and of the large tables that do *long work* at the same time: they open their topics, read or
 /// write their states, or publish long batches. That limits the memory, and the clients that read topics.
@@ -31,7 +37,10 @@ const LONGEST_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const LEAST_PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) struct FollowerShare {
+    pub(super) session: Arc<TableSession>,
     pub(super) tables: usize,
+    /// Number of the tables that wait after an error which is no outage.
+    pub(super) refused_tables: AtomicUsize,
     /// Pause between two questions whether anything has committed.
     pub(super) interval: Duration,
     /// The last answer, if there are several tables; `None` after a failure. A single one asks for itself.
@@ -47,21 +56,37 @@ pub(super) struct FollowerShare {
 
 impl FollowerShare {
     pub(super) fn new(
+        job: &PublishJob,
+        session: Arc<TableSession>,
         tables: usize,
         interval: Duration,
-        settings: &PublishSettings,
-        order: EventOrder,
     ) -> Arc<Self> {
         let weights = Arc::default();
         Arc::new(Self {
+            session,
             tables,
+            refused_tables: AtomicUsize::new(0),
             interval: interval.max(LEAST_PAUSE),
             commits: watch::Sender::default(),
-            room: MemoryBudgets::new(settings, order),
+            room: MemoryBudgets::new(&job.settings, job.order),
             long_tasks: LONG_TASKS.map(|count| Arc::new(Semaphore::new(count))),
             small_budget: Arc::new(Mutex::new(ScanBudget::new(&weights, tables))),
             weights,
         })
+    }
+
+    /// Asks for all tables whether anything has committed, unless none has its lease.
+    pub(super) async fn watch_commits(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(self.interval).await;
+            if !self.commits.is_closed() {
+                let session = Arc::clone(&self.session);
+                // The rounds report a failure.
+                let answer = blocking(move || session.commits()).await.ok();
+                self.commits
+                    .send_if_modified(|last| std::mem::replace(last, answer) != *last);
+            }
+        }
     }
 
     /// Returns a budget for a table: the common one for a small table, or else a new one.

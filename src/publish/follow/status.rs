@@ -24,13 +24,14 @@ pub struct Followed {
     pub rejected: u64,
     /// Whether the last round was complete and has left no row rejected, or the job was waiting for another follower.
     pub complete: bool,
-    /// The result of each table of a [`TablesFollower`](super::TablesFollower).
+    /// The result of each table of a follower of several tables.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tables: BTreeMap<String, Self>,
 }
 
 impl Followed {
-    pub(super) fn of_tables(tables: Vec<(String, Self)>) -> Self {
+    /// Sums the results of tables. A single table has no name, and so no entry of its own.
+    pub(super) fn of_tables(tables: Vec<(Option<String>, Self)>) -> Self {
         let sum = |count: fn(&Self) -> u64| tables.iter().map(|(_, table)| count(table)).sum();
         Self {
             rounds: sum(|table| table.rounds),
@@ -38,7 +39,10 @@ impl Followed {
             deleted: sum(|table| table.deleted),
             rejected: sum(|table| table.rejected),
             complete: tables.iter().all(|(_, table)| table.complete),
-            tables: tables.into_iter().collect(),
+            tables: tables
+                .into_iter()
+                .filter_map(|(name, table)| Some((name?, table)))
+                .collect(),
         }
     }
 }

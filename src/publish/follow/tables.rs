@@ -1,50 +1,64 @@
-//! Job that follows several tables. Each has its own rounds, and is opened again after whatever would end a single one.
+//! Job that follows a list of tables. Each has its own rounds, and starts again after whatever has ended those, unless
+//! all tables are refused. One table is a list of one.
 
 use std::{
-    convert::Infallible,
     fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use async_trait::async_trait;
 use futures_util::{
     FutureExt as _,
-    future::{Shared, join, try_join_all},
+    future::{Shared, try_join_all},
 };
 use geoclaim_common::{
     Fault, FaultKind,
-    clock::Stopwatch,
     task::{blocking, in_task},
     telemetry::TopicScope,
 };
 use geoclaim_producer::plumbing::{FollowedTable, TableSession};
 use geoclaim_shard::{
     Connection,
-    plumbing::{Shutdown, run_until_refused},
+    plumbing::{Shutdown, TableJob, run_until_refused, supervise},
 };
 
-use super::{Followed, FollowerShare, FollowerStatus, RepeatPause, TableFollower, failure_pause};
+use super::{
+    Followed, FollowerShare, FollowerStatus, LONGEST_FAILURE_PAUSE, RepeatPause, TableRounds,
+};
 use crate::{
     JobFuture,
     publish::tables::{PublishTablesJob, TablePlan, about_tables},
 };
 
-/// Job that keeps the topics of several tables equal to them. Made by [`PublishTablesJob::follow`].
+/// Job that keeps the topics of one or several tables equal to them. Made by
+/// [`PublishJob::follow`](crate::PublishJob::follow) and [`PublishTablesJob::follow`].
 #[must_use = "a job does nothing until `run_until` is called"]
-pub struct TablesFollower {
-    connection: Connection,
-    plans: Vec<TablePlan>,
-    database: Arc<FollowedDatabase>,
+pub struct TableFollower {
+    pub(super) connection: Connection,
+    pub(super) share: Arc<FollowerShare>,
+    pub(super) tables: Vec<TableStart>,
 }
 
-struct FollowedDatabase {
-    session: Arc<TableSession>,
+/// What the rounds of a table start from.
+pub(super) enum TableStart {
+    /// A single table is opened with its job, so that the caller gets its errors at once.
+    Open(Box<TableRounds>),
+    /// One of several tables is opened for each run, so that it delays no other.
+    Planned(Box<TablePlan>),
+}
+
+/// One table of a follower, across its runs.
+struct SupervisedTable {
+    start: TableStart,
     share: Arc<FollowerShare>,
-    /// Number of the tables that wait after an error which is no outage.
-    refused_tables: AtomicUsize,
+    shutdown: Shared<Shutdown>,
+    status: FollowerStatus,
+    failures: u32,
+    /// What the last failure has added to the number of refused tables.
+    refusals: usize,
+    /// A run can have listed the whole table, and have read the whole state.
+    repetition: RepeatPause,
 }
 
 impl PublishTablesJob {
@@ -53,18 +67,18 @@ impl PublishTablesJob {
     ///
     /// # Errors
     /// [`FaultKind::Configuration`] if the options do not fit, and the errors of the database, the brokers and the store.
-    pub async fn follow(self, interval: Duration) -> Result<TablesFollower, Fault> {
+    pub async fn follow(self, interval: Duration) -> Result<TableFollower, Fault> {
         self.boxed_follow(interval).await
     }
 
     #[inline(never)]
-    fn boxed_follow(self, interval: Duration) -> JobFuture<TablesFollower> {
+    fn boxed_follow(self, interval: Duration) -> JobFuture<TableFollower> {
         Box::pin(async move {
-            let (connection, plans) = self.plans()?;
-            let TablePlan { job, input, .. } = &plans[0];
-            let settings = job.followable_settings()?;
-            let input = input.clone();
+            let (connection, mut plans) = self.plans()?;
             let tables = plans.len();
+            let TablePlan { job, input, .. } = &mut plans[0];
+            job.check_followable()?;
+            let input = input.clone();
             let session = blocking(move || TableSession::open(&input, tables)).await?;
             // Otherwise a wrong address would look like an outage of each table.
             connection
@@ -73,26 +87,27 @@ impl PublishTablesJob {
                 .await?;
             connection.writable_store().await?;
 
-            let database = Arc::new(FollowedDatabase {
-                session,
-                share: FollowerShare::new(tables, interval, &settings, job.order),
-                refused_tables: AtomicUsize::new(0),
-            });
-            Ok(TablesFollower {
+            Ok(TableFollower {
                 connection,
-                plans,
-                database,
+                share: FollowerShare::new(job, session, tables, interval),
+                tables: plans
+                    .into_iter()
+                    .map(Box::new)
+                    .map(TableStart::Planned)
+                    .collect(),
             })
         })
     }
 }
 
-impl TablesFollower {
-    /// Runs the rounds of each table, as [`TableFollower::run_until`] does, until `shutdown` completes.
+impl TableFollower {
+    /// For each table, waits until no other follower of its topic is sending, and runs rounds until `shutdown`
+    /// completes. A failed round is logged, and the next one continues its work.
     ///
     /// # Errors
-    /// - The error of a table that would end its own follower, if all tables have one.
     /// - The refusal of brokers, or of a database, that have accepted no login for five minutes.
+    /// - If each table has one of these: an error before its first rows are published, unless it is an outage or the
+    ///   job has had to wait; or the refusal of a topic that was handed to another writer.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Followed, Fault> {
         let connection = self.connection.clone();
         run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await
@@ -102,133 +117,123 @@ impl TablesFollower {
     fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Followed> {
         Box::pin(async move {
             let shutdown = shutdown.shared();
-            let tables = self.plans.into_iter().map(|plan| {
-                let scope = TopicScope::new(plan.job.connection.topic_name());
-                let following = Arc::clone(&self.database).follow(plan, shutdown.clone());
-                in_task(scope.around(following))
-            });
+            let tables = self
+                .tables
+                .into_iter()
+                .map(|start| start.follow(&self.share, &shutdown));
             tokio::select! {
                 tables = try_join_all(tables) => Ok(Followed::of_tables(tables?)),
-                never = self.database.watch_commits() => match never {},
+                never = self.share.watch_commits(), if self.share.tables > 1 => match never {},
             }
         })
     }
 }
 
-impl FollowedDatabase {
-    /// Asks for all tables whether anything has committed, unless none has its turn.
-    async fn watch_commits(&self) -> Infallible {
-        let commits = &self.share.commits;
-        loop {
-            tokio::time::sleep(self.share.interval).await;
-            if self.share.tables > 1 && !commits.is_closed() {
-                let session = Arc::clone(&self.session);
-                // The rounds report a failure.
-                let answer = blocking(move || session.commits()).await.ok();
-                commits.send_if_modified(|last| std::mem::replace(last, answer) != *last);
-            }
-        }
-    }
-
-    /// Follows one table until the shutdown. Returns its name and its result.
+impl TableStart {
+    /// Follows the table until the shutdown. Returns its result, and its name if it is one of several.
     fn follow(
-        self: Arc<Self>,
-        plan: TablePlan,
-        shutdown: Shared<Shutdown>,
-    ) -> JobFuture<(String, Followed)> {
-        Box::pin(async move {
-            // The age also grows while the table cannot be opened.
-            let mut status = FollowerStatus::new(plan.job.connection.topic_name());
-            tokio::select! {
-                never = status.show_age() => match never {},
-                ended = self.keep_following(&plan, &mut status, shutdown) => ended?,
-            }
-            Ok((plan.table, status.followed))
-        })
-    }
-
-    async fn keep_following(
-        &self,
-        plan: &TablePlan,
-        status: &mut FollowerStatus,
-        shutdown: Shared<Shutdown>,
-    ) -> Result<(), Fault> {
-        for failures in 0.. {
-            let started = Stopwatch::start();
-            let following = self.follow_once(plan, status, failures > 0, &shutdown);
-            let Err(fault) = following.await else {
-                break;
-            };
-            status.followed.complete = false;
-            let refusals = usize::from(fault.kind != FaultKind::Unavailable);
-            let refused = self.refused_tables.fetch_add(refusals, Ordering::Relaxed) + refusals;
-            if refused == self.share.tables || self.session.is_refused() {
-                return Err(fault);
-            }
-            tracing::warn!(
-                cause = fault.one_line(),
-                "the table has failed; the others go on"
-            );
-
-            // An attempt can have listed the whole table, and have read the whole state.
-            let mut repetition = RepeatPause::new();
-            repetition.add(started.elapsed());
-            let pause = join(
-                tokio::time::sleep(failure_pause(failures)),
-                repetition.wait(),
-            );
-            tokio::select! {
-                _ = pause => {}
-                () = shutdown.clone() => break,
-            }
-            self.refused_tables.fetch_sub(refusals, Ordering::Relaxed);
-        }
-        Ok(())
-    }
-
-    /// Opens a table, and runs its rounds until the shutdown, or until an error ends them.
-    async fn follow_once(
-        &self,
-        plan: &TablePlan,
-        status: &mut FollowerStatus,
-        has_failed: bool,
+        self,
+        share: &Arc<FollowerShare>,
         shutdown: &Shared<Shutdown>,
-    ) -> Result<(), Fault> {
-        let mut follower = tokio::select! {
-            biased;
-            () = shutdown.clone() => return Ok(()),
-            opened = self.open(plan) => opened?,
+    ) -> JobFuture<(Option<String>, Followed)> {
+        let (job, name) = match &self {
+            Self::Open(rounds) => (&rounds.job, None),
+            Self::Planned(plan) => (&plan.job, Some(plan.table.clone())),
         };
-        follower.has_given_up = has_failed;
-        std::mem::swap(&mut follower.status, status);
-        let ended = Box::pin(follower.run(shutdown.clone())).await;
-        *status = follower.status;
+        let topic = job.connection.topic_name();
+        let scope = name.is_some().then(|| TopicScope::new(topic));
+        let mut table = SupervisedTable {
+            status: FollowerStatus::new(topic),
+            start: self,
+            share: Arc::clone(share),
+            shutdown: shutdown.clone(),
+            failures: 0,
+            refusals: 0,
+            repetition: RepeatPause::new(),
+        };
+
+        let shutdown = shutdown.clone();
+        let following = Box::pin(async move {
+            // The age also grows while the table cannot be opened.
+            tokio::select! {
+                never = table.status.show_age() => match never {},
+                ended = supervise(&mut table, LONGEST_FAILURE_PAUSE, shutdown) => ended?,
+            }
+            Ok((name, table.status.followed))
+        });
+        match scope {
+            Some(scope) => in_task(scope.around(following)),
+            None => following,
+        }
+    }
+}
+
+#[async_trait]
+impl TableJob for SupervisedTable {
+    async fn run(&mut self) -> Result<(), Fault> {
+        let rounds = match &mut self.start {
+            TableStart::Open(rounds) => rounds,
+            TableStart::Planned(plan) => &mut tokio::select! {
+                biased;
+                () = self.shutdown.clone() => return Ok(()),
+                opened = open_planned(plan, &self.share) => opened?,
+            },
+        };
+        rounds.has_given_up = self.failures > 0;
+        std::mem::swap(&mut rounds.status, &mut self.status);
+        let ended = Box::pin(rounds.run(self.shutdown.clone())).await;
+        std::mem::swap(&mut rounds.status, &mut self.status);
         ended
     }
 
-    async fn open(&self, plan: &TablePlan) -> Result<TableFollower, Fault> {
-        let _permit = self.share.permits(0).acquire_owned().await;
-        let mut job = plan.job.without_own_input();
-        let settings = job.followable_settings()?;
-        let input = plan.input.clone();
-        let id_rule = settings.id_rule.clone();
-        let session = Arc::clone(&self.session);
-        let finding = blocking(move || FollowedTable::find(&input, &session, id_rule));
-        let table = finding.await.map_err(about_tables)?;
-        job.table_name = Some(table.qualified_name().to_owned());
-        Box::pin(TableFollower::open(
-            job,
-            settings,
-            table,
-            Arc::clone(&self.share),
-        ))
-        .await
+    async fn fail(&mut self, fault: &Fault, run_time: Duration) -> Option<u32> {
+        self.status.followed.complete = false;
+        self.refusals = usize::from(fault.kind != FaultKind::Unavailable);
+        let share = &self.share;
+        let others = share
+            .refused_tables
+            .fetch_add(self.refusals, Ordering::Relaxed);
+        if others + self.refusals == share.tables || share.session.is_refused() {
+            return None;
+        }
+
+        tracing::warn!(
+            cause = fault.one_line(),
+            "the table has failed; the others go on"
+        );
+        self.repetition.add(run_time);
+        self.failures += 1;
+        Some(self.failures)
+    }
+
+    async fn prepare_restart(&mut self) {
+        self.repetition.wait().await;
+        self.share
+            .refused_tables
+            .fetch_sub(self.refusals, Ordering::Relaxed);
     }
 }
 
-impl fmt::Debug for TablesFollower {
+/// Finds the table of a plan, and opens its topic.
+async fn open_planned(
+    plan: &TablePlan,
+    share: &Arc<FollowerShare>,
+) -> Result<Box<TableRounds>, Fault> {
+    let _permit = share.permits(0).acquire_owned().await;
+    let mut job = plan.job.without_own_input();
+    job.check_followable()?;
+    let input = plan.input.clone();
+    let id_rule = job.settings.id_rule.clone();
+    let session = Arc::clone(&share.session);
+    let finding = blocking(move || FollowedTable::find(&input, &session, id_rule));
+    let table = finding.await.map_err(about_tables)?;
+    job.table_name = Some(table.qualified_name().to_owned());
+    Box::pin(TableRounds::open(job, table, Arc::clone(share))).await
+}
+
+impl fmt::Debug for TableFollower {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TablesFollower")
+        f.debug_struct("TableFollower")
             .field("connection", &self.connection)
             .finish_non_exhaustive()
     }

@@ -83,6 +83,6 @@ fn only_kafka_has_jobs_that_append_and_a_plain_topic_filters_only_a_whole_input(
     assert!(plain(job().run_name("n")).is_none());
     assert!(matches!(
         plain(job().delete_missing()),
-        Some(FilterKind::PlainWhole)
+        Some(FilterKind::PlainWhole { .. })
     ));
 }

@@ -42,7 +42,8 @@ pub struct FollowedTable {
     /// The source that the user has made. It is never opened.
     template: Source,
     id_rule: IdRule,
-    session: Arc<TableSession>,
+    /// The connections to its database, which other tables can share.
+    pub session: Arc<TableSession>,
     /// Digest of its shape when it was last described.
     last_shape: Mutex<Option<i64>>,
 }
@@ -131,11 +132,6 @@ impl FollowedTable {
     /// Returns the name that messages use for the table.
     pub fn name(&self) -> &str {
         self.template.name()
-    }
-
-    /// Returns whether each connection for five minutes has failed at the password or at a certificate.
-    pub fn is_refused(&self) -> bool {
-        self.session.pool.is_refused()
     }
 
     /// Names the table in the fault of a setback.
