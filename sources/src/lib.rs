@@ -25,7 +25,7 @@ pub mod plumbing {
     pub use crate::metadata::trace_headers;
     #[cfg(feature = "postgis")]
     pub use crate::source::postgis::followed::{
-        FollowSetback, FollowedTable, KeyBatch, Listing, ReadRow, RowList, TableSession,
+        FollowSetback, FollowedTable, KeyBatch, Listing, RowList, TableSession,
     };
     pub use crate::source::{
         column_filter::ColumnFilter,

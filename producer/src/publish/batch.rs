@@ -2,34 +2,32 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, task::blocking};
-use geoclaim_sources::{read::InputNotes, source::SourceBodies};
+use geoclaim_common::Fault;
+use geoclaim_sources::{
+    read::{InputBody, InputNotes, ReadOptions, ReadProblem},
+    source::InputRun,
+};
 use tokio::sync::watch;
 
-use super::{MemoryBudgets, Publisher, RowOutcome, Source, delivery::PublishRun, input::read_all};
+use super::{MemoryBudgets, Publisher, RowOutcome, delivery::PublishRun, input::read_all};
 use crate::history::RunHistory;
 
 impl Publisher {
-    /// Reads the rows of the next batch. The [notes](Self::notes) are then those of this batch.
-    ///
-    /// # Errors
-    /// Returns an error if the reading has panicked.
-    pub async fn read_batch(&mut self, source: Source) -> Result<SourceBodies, Fault> {
+    /// Begins the next batch, and returns what the reading of its rows needs. The [notes](Self::notes) start anew.
+    pub fn begin_batch(&mut self) -> (InputRun, ReadOptions, InputNotes) {
         self.notes = InputNotes::default();
-        let run = self.input_run();
-        let options = self.settings.read_options();
-        let notes = self.notes();
-        blocking(move || Ok(source.in_run(run).bodies(options, &notes))).await
+        (self.input_run(), self.settings.read_options(), self.notes())
     }
 
-    /// Publishes the rows of a batch. Passes the index and the outcome of each row to `answer` as soon as it is
-    /// known, so that the caller has them also if it drops this future.
+    /// Publishes the rows of a batch of the table with this `name`. Passes the index and the outcome of each row to
+    /// `answer` as soon as it is known, so that the caller has them also if it drops this future.
     ///
     /// # Errors
     /// The errors of [`Publisher::run_until`]. Some rows then get no answer.
     pub async fn publish_batch(
         &self,
-        rows: SourceBodies,
+        name: &str,
+        rows: impl Iterator<Item = Result<InputBody, ReadProblem>> + Send + 'static,
         budgets: Arc<MemoryBudgets>,
         answer: &mut (dyn FnMut(usize, RowOutcome) + Send),
     ) -> Result<(), Fault> {
@@ -42,7 +40,11 @@ impl Publisher {
         let mut run = PublishRun::new(self, history, is_stopping);
         run.answer = Some(answer);
 
-        let items = read_all(std::iter::once(rows), &self.settings, budgets);
+        let items = read_all(
+            std::iter::once((name.into(), rows)),
+            &self.settings,
+            budgets,
+        );
         run.publish(items, std::future::pending()).await;
         let (_, _, stop_fault) = run.end();
         stop_fault.map_or(Ok(()), Err)

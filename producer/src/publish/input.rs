@@ -5,10 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use geoclaim_common::Spool;
-use geoclaim_sources::{
-    read::{InputBody, ReadProblem},
-    source::SourceBodies,
-};
+use geoclaim_sources::read::{InputBody, ReadProblem};
 use tokio::{runtime::Handle, sync::mpsc};
 
 use super::{
@@ -25,10 +22,10 @@ pub(super) struct InputItem {
     pub(super) item: Result<(InputBody, InputReservation), ReadProblem>,
 }
 
-/// Reads all sources in order, on a separate thread. Takes the next source only when the last one
+/// Reads the bodies of all named sources in order, on a separate thread. Takes the next source only when the last one
 /// is read.
-pub(super) fn read_all(
-    sources: impl Iterator<Item = SourceBodies> + Send + 'static,
+pub(super) fn read_all<B: Iterator<Item = Result<InputBody, ReadProblem>>>(
+    sources: impl Iterator<Item = (Arc<str>, B)> + Send + 'static,
     settings: &PublishSettings,
     room: Arc<MemoryBudgets>,
 ) -> mpsc::Receiver<InputItem> {
@@ -37,9 +34,8 @@ pub(super) fn read_all(
     let runtime = Handle::current();
 
     tokio::task::spawn_blocking(move || {
-        for source in sources {
-            let name: Arc<str> = source.name().into();
-            for item in source {
+        for (name, bodies) in sources {
+            for item in bodies {
                 let item = item.map(|mut body| {
                     let share = runtime.block_on(admit(&mut body.raw.bytes, &room, &spool));
                     (body, share)

@@ -252,9 +252,8 @@ impl Publisher {
                     let options = self.settings.read_options();
                     let notes = self.notes();
                     let opened = sources.map(move |source| {
-                        source
-                            .in_run(input_run.clone())
-                            .bodies(options.clone(), &notes)
+                        let source = source.in_run(input_run.clone());
+                        (source.name().into(), source.bodies(options.clone(), &notes))
                     });
                     let budgets = MemoryBudgets::new(&self.settings, self.order);
                     let items = read_all(opened, &self.settings, budgets);

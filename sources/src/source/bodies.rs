@@ -64,7 +64,18 @@ impl Source {
     ///
     /// Unlike a [`Reader`], it follows the reference system that a file names, unless
     /// [`ReadOptions::crs`] declares one. A source that cannot be opened has one problem.
-    pub fn bodies(mut self, options: ReadOptions, notes: &InputNotes) -> SourceBodies {
+    pub fn bodies(self, options: ReadOptions, notes: &InputNotes) -> SourceBodies {
+        let open = Arc::clone(&self.open);
+        self.opened_with(options, notes, &mut |opening| open(opening))
+    }
+
+    /// Does the same, but lets `open` take the place of the source's own function.
+    pub(super) fn opened_with(
+        mut self,
+        options: ReadOptions,
+        notes: &InputNotes,
+        open: &mut dyn FnMut(&Opening) -> io::Result<OpenedText>,
+    ) -> SourceBodies {
         let mut rule = CrsRule::of(options.crs).overruled(self.ignores_crs, self.declares_wgs84);
         rule.accepts_any_crs = self.run.takes_any_system;
         let mut bodies = SourceBodies::unopened(&self, rule, notes);
@@ -75,7 +86,7 @@ impl Source {
             options.spool.clone(),
         );
 
-        match catch_panic(|| bodies.open(&mut self, &mut opening, &options)) {
+        match catch_panic(|| bodies.open(&mut self, &mut opening, &options, open)) {
             Ok(opened) if opened.batches.is_some() => {
                 bodies.batches = opened.batches;
                 bodies._beside_batches = Some(opened.text);
@@ -169,6 +180,7 @@ impl SourceBodies {
         source: &mut Source,
         opening: &mut Opening,
         options: &ReadOptions,
+        open: &mut dyn FnMut(&Opening) -> io::Result<OpenedText>,
     ) -> io::Result<OpenedText> {
         // An unsupported CRS in the options fails once, and not for each feature.
         if let BodyCrs::Epsg(epsg) = options.crs
@@ -182,7 +194,7 @@ impl SourceBodies {
             ColumnFilter::of(&self.run, *given, options.event_unit).map_err(io::Error::other)?;
         opening.choice = filter.as_ref().map(|filter| Arc::clone(&filter.choice));
 
-        let mut opened = (source.open)(opening)?;
+        let mut opened = open(opening)?;
         if let Some(filter) = &mut filter {
             let checked = match (&mut opened.table, &opened.reopen) {
                 (Some(table), _) => filter.check_table(table),
@@ -357,9 +369,22 @@ impl SourceBodies {
         Some((rows, bodies))
     }
 
-    /// Returns the name that messages use for the source.
-    pub fn name(&self) -> &str {
-        &self.name
+    /// Returns the bodies of these rows of its table, in place of those of its text.
+    ///
+    /// # Errors
+    /// Returns the problem if the source could not be opened.
+    #[cfg(feature = "postgis")]
+    pub(super) fn of_rows<R: Iterator<Item = Result<RawBody, ReadProblem>>>(
+        mut self,
+        rows: R,
+    ) -> Result<impl Iterator<Item = Result<InputBody, ReadProblem>> + use<R>, ReadProblem> {
+        if let Some(problem) = self.final_problem.take() {
+            return Err(problem);
+        }
+        let table = self.table.clone().unwrap_or_default();
+        Ok(rows.map(move |row| {
+            self.check_and_build_body(locate_in_table(row, &table)?, table.crs, None)
+        }))
     }
 
     /// Returns what is known about the table, if the bodies were made from one.

@@ -121,6 +121,12 @@ impl OpenedText {
         }
     }
 
+    /// Returns only what is known about a table.
+    #[cfg(feature = "postgis")]
+    pub(super) fn without_rows(table: TableFacts) -> Self {
+        Self::of_table(TableOutput::Lines(Box::new(io::empty())), table)
+    }
+
     pub(super) fn of_table(rows: TableOutput, table: TableFacts) -> Self {
         let (text, batches): (Box<dyn io::Read + Send>, _) = match rows {
             TableOutput::Lines(lines) => (lines, None),

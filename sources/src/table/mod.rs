@@ -12,6 +12,8 @@ pub use typed::unfit_problem;
 #[cfg(feature = "parquet")]
 pub(crate) use typed::{BATCH_BYTES, BATCH_ROWS, BatchHeads};
 pub(crate) use typed::{BatchBuilder, BatchRequest, TypedBatches};
+#[cfg(feature = "postgis")]
+pub(crate) use writer::RowSink;
 pub(crate) use writer::{FeatureWriter, TableOutput};
 
 use std::collections::BTreeMap;

@@ -2,14 +2,14 @@
 
 use std::{fmt::Display, io, sync::mpsc};
 
-use geoclaim_common::values::Cell;
+use geoclaim_common::{Fault, values::Cell};
 use geoclaim_geometry::wkb::{ConvertedGeometry, SoundGeometry};
 
 use super::{
     batches::{BatchSender, Batches},
     typed::{BatchBuilder, TypedBatch, TypedBatches},
 };
-use crate::read::{DAMAGED, InputNotes, NO_FEATURES, NoteKind, UNREADABLE_ROW};
+use crate::read::{DAMAGED, InputNotes, NO_FEATURES, NoteKind, ReadProblem, UNREADABLE_ROW};
 
 /// Number of batches by which the thread can be ahead of its reader.
 const AHEAD: usize = 2;
@@ -20,7 +20,22 @@ pub(crate) enum TableOutput {
     Batches(TypedBatches),
 }
 
+/// Takes some of the rows of a table one by one, each as a body or a problem.
+#[cfg_attr(not(feature = "postgis"), allow(dead_code))]
+pub(crate) trait RowSink: Send + 'static {
+    /// Returns whether the row with these cells is wanted. It is then added next.
+    fn wants(&mut self, cells: &[Cell<'_>]) -> bool;
+
+    fn add(&mut self, row: Result<&[u8], ReadProblem>) -> io::Result<()>;
+
+    /// Fails if it takes no further row.
+    fn check_time(&mut self) -> Result<(), Fault>;
+}
+
 enum RowTarget<'a> {
+    /// With the buffer for a body.
+    #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
+    Sink(&'a mut dyn RowSink, Vec<u8>),
     Lines(&'a mut BatchSender),
     /// `None` is sent after the last batch.
     Batches(
@@ -61,10 +76,7 @@ impl<'a> FeatureWriter<'a> {
         builder: Option<BatchBuilder>,
         write: impl FnOnce(&mut FeatureWriter<'_>) -> io::Result<()> + Send + 'static,
     ) -> io::Result<TableOutput> {
-        let keys = columns
-            .into_iter()
-            .map(|column| format!("{}:", serde_json::Value::from(column)))
-            .collect();
+        let keys = keys_of(columns);
         let name = name.to_owned();
         let notes = notes.clone();
 
@@ -101,6 +113,26 @@ impl<'a> FeatureWriter<'a> {
         Ok(TableOutput::Batches(Box::new(batches)))
     }
 
+    /// Returns a writer whose rows go to a sink.
+    #[cfg(feature = "postgis")]
+    pub(crate) fn of_sink<'n>(
+        name: &str,
+        columns: impl IntoIterator<Item = &'n str>,
+        notes: &InputNotes,
+        sink: &'a mut dyn RowSink,
+    ) -> Self {
+        let target = RowTarget::Sink(sink, Vec::new());
+        Self::new(target, name.to_owned(), notes.clone(), keys_of(columns))
+    }
+
+    /// Returns the sink, if the rows go to one.
+    pub(crate) fn sink(&mut self) -> Option<&mut dyn RowSink> {
+        match &mut self.target {
+            RowTarget::Sink(sink, _) => Some(*sink),
+            _ => None,
+        }
+    }
+
     fn new(target: RowTarget<'a>, name: String, notes: InputNotes, keys: Vec<String>) -> Self {
         Self {
             target,
@@ -119,7 +151,7 @@ impl<'a> FeatureWriter<'a> {
     pub(crate) fn builder(&mut self) -> Option<&mut BatchBuilder> {
         match &mut self.target {
             RowTarget::Batches(builder, _) => Some(builder),
-            RowTarget::Lines(_) => None,
+            _ => None,
         }
     }
 
@@ -205,6 +237,9 @@ impl<'a> FeatureWriter<'a> {
     pub(crate) fn reject(&mut self, problem: &str) -> io::Result<()> {
         self.properties.clear();
         self.has_not_finite = false;
+        if let Some(sink) = self.sink() {
+            return sink.add(Err(ReadProblem::new(Default::default(), problem)));
+        }
         self.line(|text| {
             text.extend(UNREADABLE_ROW.as_bytes());
             Cell::Text(problem.into()).write(text);
@@ -215,6 +250,12 @@ impl<'a> FeatureWriter<'a> {
     fn line(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         let exact_wkb = self.exact_wkb.take();
         match &mut self.target {
+            RowTarget::Sink(sink, body) => {
+                body.clear();
+                write(body);
+                body.push(b'}');
+                sink.add(Ok(body))?;
+            }
             RowTarget::Lines(output) => {
                 write(&mut output.text);
                 output.text.extend(b"}\n");
@@ -235,7 +276,7 @@ impl<'a> FeatureWriter<'a> {
         match &mut self.target {
             RowTarget::Lines(output) => output.send_if_full(),
             RowTarget::Batches(builder, _) if builder.is_full() => self.send_batch(),
-            RowTarget::Batches(..) => Ok(()),
+            _ => Ok(()),
         }
     }
 
@@ -260,4 +301,10 @@ impl<'a> FeatureWriter<'a> {
             self.notes.add(kind, detail(&self.name));
         }
     }
+}
+
+/// Returns the name of each column in JSON, with a colon.
+fn keys_of<'n>(columns: impl IntoIterator<Item = &'n str>) -> Vec<String> {
+    let key_of = |column| format!("{}:", serde_json::Value::from(column));
+    columns.into_iter().map(key_of).collect()
 }

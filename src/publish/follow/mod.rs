@@ -14,7 +14,6 @@ mod hold;
 mod open;
 mod pace;
 mod publisher;
-mod rejected;
 mod round;
 mod rows;
 mod share;
@@ -22,7 +21,11 @@ mod status;
 mod tables;
 mod view;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::Shared;
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, telemetry::metrics};
@@ -34,7 +37,6 @@ use super::{PublishJob, topic::OpenTopic};
 use crate::Notice;
 use hold::DeletionHold;
 use pace::{RepeatPause, ScanBudget};
-use rejected::RejectedRows;
 use share::FollowerShare;
 pub use status::Followed;
 use status::FollowerStatus;
@@ -77,7 +79,9 @@ struct TableRounds {
     row_count: u64,
     /// Time since a round has looked at the topic and at the deletions that wait.
     since_check: Stopwatch,
-    rejected: RejectedRows,
+    /// The problem of each row that cannot be published, by its id. It outlasts the view, so that no problem is
+    /// reported twice.
+    rejected: HashMap<String, String>,
     /// The undecided columns that a notice has named.
     named_columns: Arc<parking_lot::Mutex<BTreeSet<String>>>,
     /// `None` while no deletions wait.

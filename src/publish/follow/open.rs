@@ -13,7 +13,7 @@ use geoclaim_shard::{
 };
 
 use super::{
-    FollowerShare, FollowerStatus, RejectedRows, RepeatPause, TableRounds,
+    FollowerShare, FollowerStatus, RepeatPause, TableRounds,
     tables::{TableFollower, TableStart},
 };
 use crate::{
@@ -132,7 +132,7 @@ impl TableRounds {
         let (topic, span) = job.open_for_follower(&job.first_notices()).await?;
         Ok(Box::new(Self {
             status: FollowerStatus::new(job.connection.topic_name()),
-            rejected: RejectedRows::default(),
+            rejected: Default::default(),
             topic_id: span.id,
             view: None,
             comparison_cause: "the job has started",

@@ -74,7 +74,7 @@ impl TableRounds {
         let listed_ids = read_feature_list(store, self.job.connection.topic_name()).await?;
         let has_feature_list = !listed_ids.is_empty();
         let row_ids = view.list.ids();
-        let rejected_ids: Vec<_> = self.rejected.0.keys().cloned().collect();
+        let rejected_ids: Vec<_> = self.rejected.keys().cloned().collect();
         let finding = filter.with_features(move |features, _| {
             listed_ids.iter().try_for_each(|id| features.assume(id))?;
             keep_rows(features, row_ids)?;

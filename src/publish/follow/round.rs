@@ -127,7 +127,7 @@ impl TableRounds {
             .hold
             .as_ref()
             .map(|hold| hold.refusal(self.job.delete_limit, topic));
-        self.status.end_round(self.rejected.0.len(), refusal);
+        self.status.end_round(self.rejected.len(), refusal);
         Ok(())
     }
 
@@ -158,7 +158,7 @@ impl TableRounds {
             self.prepare_publisher(view).await?;
         }
         let gone = view.list.gone();
-        self.rejected.0.retain(|id, _| !gone.contains(id));
+        self.rejected.retain(|id, _| !gone.contains(id));
         view.lost_geometries.retain(|id, _| !gone.contains(id));
         view.released_geometries
             .lock()

@@ -24,11 +24,10 @@ use geoclaim_geometry::{
 use geoclaim_table::description::TableDescription;
 
 use super::{FileOptions, OpenedText, Opening, Purpose, Source, database::DatabaseName};
-use crate::table::{DatabaseInput, GeometryFacts, TableFacts, TableOutput};
+use crate::table::{DatabaseInput, GeometryFacts, TableFacts};
 use access::{DatabaseAccess, FAILING_ROWS, WITHOUT_POLICIES, io_error};
 pub(super) use address::TableAddress;
 use address::{geometry_columns_of, layer_of, unreadable};
-use followed::BatchProgress;
 use query::{ServerWork, TableQuery};
 use rows::DatabaseRows;
 pub(super) use schema::SchemaTables;
@@ -73,7 +72,7 @@ fn source_of(name: &DatabaseName, access: DatabaseAccess, query: TableQuery) -> 
         None => name.shown.clone(),
     };
     Source::opened_by(shown, move |opening| {
-        open(access.clone(), query.clone(), None, opening)
+        open(access.clone(), query.clone(), opening)
     })
 }
 
@@ -94,14 +93,21 @@ fn check_permissions(query: &TableQuery, opening: &Opening) -> Result<(), String
     }
 }
 
-/// Decides the geometry column, the key and the CRS of a query, and starts to read its rows, unless
-/// only its schema is wanted. `batch` is that of a followed table.
-fn open(
-    access: DatabaseAccess,
+/// Starts to read the rows of a query, unless only its schema is wanted.
+fn open(access: DatabaseAccess, query: TableQuery, opening: &Opening) -> io::Result<OpenedText> {
+    let (rows, table) = prepare(&access, query, opening)?;
+    if opening.purpose == Purpose::Schema {
+        return Ok(OpenedText::without_rows(table));
+    }
+    rows.start(access, table, opening)
+}
+
+/// Decides the geometry column, the key and the CRS of a query.
+fn prepare(
+    access: &DatabaseAccess,
     mut query: TableQuery,
-    batch: Option<Arc<BatchProgress>>,
     opening: &Opening,
-) -> io::Result<OpenedText> {
+) -> io::Result<(DatabaseRows, TableFacts)> {
     let earlier = &opening.run.earlier;
     // Among several geometry columns, a dataset keeps the one that it has used before.
     if let Some(name) = &earlier.geometry_name
@@ -115,7 +121,7 @@ fn open(
     query.read_only(|name| opening.wants(name));
     check_permissions(&query, opening).map_err(io::Error::other)?;
 
-    let (srid, stored) = stored_crs(&access, &query, opening)
+    let (srid, stored) = stored_crs(access, &query, opening)
         .map_err(io_error)?
         .unzip();
     let transformed = stored.as_ref().filter(|crs| must_transform(crs, opening));
@@ -159,15 +165,9 @@ fn open(
         other_columns: vec![geometry_column],
         unreadable_columns: query.unreadable.clone(),
         widths: query.widths(),
-        description: opening.read_description_if_needed(|| description_of(&access, &query))?,
+        description: opening.read_description_if_needed(|| description_of(access, &query))?,
         ..TableFacts::default()
     };
-    if opening.purpose == Purpose::Schema {
-        return Ok(OpenedText::of_table(
-            TableOutput::Lines(Box::new(io::empty())),
-            table,
-        ));
-    }
 
     let work = if is_transformed {
         ServerWork::Transform
@@ -188,9 +188,8 @@ fn open(
         query,
         columns: Vec::new(),
         rule: opening.rule,
-        batch,
     };
-    rows.start(access, table, opening)
+    Ok((rows, table))
 }
 
 /// Returns the SRID and the CRS of the geometries, if all rows must have the same.

@@ -1,6 +1,6 @@
 //! Runs the statement of a source, and converts its rows as they arrive.
 
-use std::{borrow::Cow, io, pin::pin, sync::Arc};
+use std::{borrow::Cow, io, pin::pin};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
@@ -23,14 +23,13 @@ use tokio_postgres::{
 use super::{
     FAILING_ROWS, WITHOUT_POLICIES,
     access::DatabaseAccess,
-    followed::BatchProgress,
     io_error,
     query::{self, COMPUTED, STORED, ServerWork, TableQuery},
 };
 use crate::{
     read::{CrsRule, FOR_THE_OWNER, NoteKind, degrees, too_large, with_row_id},
     source::{OpenedText, Opening},
-    table::{BatchBuilder, FeatureWriter, TableFacts},
+    table::{BatchBuilder, FeatureWriter, RowSink, TableFacts},
 };
 
 /// With these settings, each statement gets the rows of a table in the order of its pages. After an error, the
@@ -71,7 +70,6 @@ pub(super) struct DatabaseRows {
     pub(super) rejects_failing_rows: bool,
     /// Maximum size of a body, in bytes.
     pub(super) max_bytes: u64,
-    pub(super) batch: Option<Arc<BatchProgress>>,
 }
 
 impl DatabaseRows {
@@ -111,14 +109,23 @@ impl DatabaseRows {
             builder,
             move |writer| {
                 let written = access.run(async |client| self.write_all(client, writer).await);
-                match &self.batch {
-                    Some(batch) => batch.finish(written),
-                    None => written.map_err(io_error)?,
-                }
-                Ok(())
+                written.map_err(io_error)
             },
         )?;
         Ok(OpenedText::of_table(rows, table))
+    }
+
+    /// Passes the rows to a sink, on this thread.
+    pub(super) fn write_to(
+        mut self,
+        sink: &mut dyn RowSink,
+        access: &DatabaseAccess,
+        table: &TableFacts,
+        opening: &Opening,
+    ) -> Result<(), Fault> {
+        let names = table.schema.columns.iter().map(|column| &*column.name);
+        let mut writer = FeatureWriter::of_sink(&opening.name, names, &opening.notes, sink);
+        access.run(async |client| self.write_all(client, &mut writer).await)
     }
 
     /// Runs the statement, and writes its rows as they arrive. Fails if the columns have changed
@@ -135,7 +142,7 @@ impl DatabaseRows {
                 .map_err(fault_of)?;
         }
         // From here on, the table is locked against changes of its columns. A follower has checked them.
-        if self.batch.is_none() && !self.query.is_current(client).await? {
+        if writer.sink().is_none() && !self.query.is_current(client).await? {
             return Err(Fault::unavailable(
                 "its columns have just changed; hint: publish it again",
             ));
@@ -155,7 +162,7 @@ impl DatabaseRows {
             let first = passed;
             let fault = match self.write_from(client, &mut passed, writer).await {
                 Err(fault) if fault.kind == FaultKind::Rejected => fault,
-                written if self.batch.is_some() => return written,
+                written if writer.sink().is_some() => return written,
                 written => return written.map_err(read_error),
             };
             self.reject_row(client, passed, &fault, writer).await?;
@@ -185,14 +192,14 @@ impl DatabaseRows {
         while let Some(row) = rows.try_next().await.map_err(fault_of)? {
             *passed += 1;
             let cells = self.query.cells(&row, writer).map_err(fault_of)?;
-            if self.is_wanted(&cells) {
+            if writer.sink().is_none_or(|sink| sink.wants(&cells)) {
                 self.query
                     .add_values(&row, &self.columns, writer)
                     .map_err(fault_of)?;
                 self.end_row(&row, &cells, writer).map_err(unread)?;
             }
-            if let Some(batch) = &self.batch {
-                batch.check_time()?;
+            if let Some(sink) = writer.sink() {
+                sink.check_time()?;
             }
         }
         Ok(())
@@ -220,17 +227,12 @@ impl DatabaseRows {
         };
 
         let cells = self.query.cells(&row, writer).map_err(fault_of)?;
-        if self.is_wanted(&cells) {
+        if writer.sink().is_none_or(|sink| sink.wants(&cells)) {
             let id = self.shown_id(&query::id_of(&self.query.key, &cells), &cells);
             let problem = with_row_id(id, format!("{cause}; hint: correct the row"));
             writer.reject(&problem).map_err(unread)?;
         }
         Ok(())
-    }
-
-    /// Tells the batch of a follower about a row. Returns whether the row is written.
-    fn is_wanted(&self, cells: &[Cell<'_>]) -> bool {
-        self.batch.as_ref().is_none_or(|batch| batch.add(cells))
     }
 
     /// Finishes a row: in the batch if the builder accepts it there, and otherwise as a line of

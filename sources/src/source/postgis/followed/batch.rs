@@ -2,89 +2,114 @@
 //!
 //! The publisher gets the rows only after that has ended, so no lock is held while the store or the broker is awaited.
 
-use std::{
-    io::{self, Read as _},
-    sync::Arc,
-};
+use std::{io, sync::Arc, time::Duration};
 
-use geoclaim_common::sort::ScratchFile;
-use parking_lot::Mutex;
+use geoclaim_common::{
+    Fault,
+    clock::Stopwatch,
+    sort::{ScratchFile, ScratchReader},
+    values::Cell,
+};
 
 use super::{
-    super::{access::DatabaseAccess, open},
+    super::{access::DatabaseAccess, prepare},
+    FollowSetback,
     described::{DescribedTable, OTHER_SHAPE},
-    progress::{BatchEnd, BatchProgress},
 };
-use crate::source::{OpenedText, Opening, Source};
+use crate::{
+    read::{InputBody, InputNotes, RawBody, ReadOptions, ReadProblem, SourceLocation},
+    source::{InputRun, OpenedText, Opening},
+    table::RowSink,
+};
 
-/// Size of the pieces in which the rows go to the spool, in bytes.
-const PIECE_BYTES: u64 = 256 << 10;
+/// Time from the first row after which a batch takes no further one. The users' DDL waits for its lock.
+const READING_TIME: Duration = Duration::from_secs(2);
 
-/// A row that a batch has read.
-pub struct ReadRow {
-    /// Id of its feature.
-    pub id: String,
-    /// Argument for [`RowList::read_again`](super::RowList::read_again).
-    pub key: Box<str>,
+/// How the reading of a batch has ended.
+#[derive(Clone)]
+pub(super) enum BatchEnd {
+    /// With its last key. `is_quick` says that twice as many rows would have had time.
+    Whole {
+        is_quick: bool,
+    },
+    /// Its time was up.
+    Cut,
+    Failed(FollowSetback),
 }
 
 /// The rows with some keys.
-pub struct KeyBatch(Arc<BatchProgress>);
+pub struct KeyBatch {
+    described: Arc<DescribedTable>,
+    /// Keys of the rows that it is to read.
+    pub keys: Vec<Box<str>>,
+    ids: Vec<String>,
+    /// Indices of the keys whose rows are read, in ascending order.
+    pub(super) indices: Vec<usize>,
+    /// `None` if its statement has not run.
+    pub(super) end: Option<BatchEnd>,
+    /// Index of the key whose row is being converted.
+    current: Option<usize>,
+    since_first_row: Option<Stopwatch>,
+    bodies: ScratchFile,
+    /// For each row that is read, the length of its body or its problem.
+    lengths: Vec<Result<u64, ReadProblem>>,
+}
 
 impl KeyBatch {
     pub(super) fn new(described: &Arc<DescribedTable>, keys: Vec<Box<str>>) -> Self {
-        Self(Arc::new(BatchProgress {
+        Self {
             described: Arc::clone(described),
             ids: keys
                 .iter()
                 .map(|key| described.key.id_of_key(key))
                 .collect(),
             keys,
-            reading: Mutex::default(),
+            indices: Vec::new(),
+            end: None,
+            current: None,
+            since_first_row: None,
+            bodies: ScratchFile::default(),
+            lengths: Vec::new(),
+        }
+    }
+
+    /// Reads the rows, and returns the body or the problem of each. If the database fails midway, these are the rows
+    /// so far. Blocks.
+    ///
+    /// # Errors
+    /// Returns a problem if the table cannot be opened, or does not fit the settings.
+    pub fn read(
+        &mut self,
+        run: InputRun,
+        options: ReadOptions,
+        notes: &InputNotes,
+    ) -> Result<impl Iterator<Item = Result<InputBody, ReadProblem>> + use<>, ReadProblem> {
+        self.bodies = ScratchFile::new(&options.spool);
+        let source = self.described.table.source().in_run(run);
+        let checks = source.opened_with(options, notes, &mut |opening| self.select(opening));
+
+        let mut bodies = ScratchReader::new(std::mem::take(&mut self.bodies));
+        let lengths = (0..).zip(std::mem::take(&mut self.lengths));
+        checks.of_rows(lengths.map(move |(index, length)| {
+            let place = SourceLocation::in_table(index, false);
+            let length = length.map_err(|problem| ReadProblem { place, ..problem })?;
+            let bytes = bodies.take(length).map_err(|error| ReadProblem {
+                is_failure: true,
+                ..ReadProblem::new(place, format!("cannot read the source: {error}"))
+            })?;
+            Ok(RawBody { bytes, place })
         }))
     }
 
-    /// Returns the source that reads the rows when it is opened. If that fails midway, it has the rows so far.
-    pub fn source(&self) -> Source {
-        let batch = Arc::clone(&self.0);
-        let table = &self.0.described.table;
-        let rows = Source::opened_by(table.name().to_owned(), move |opening| batch.open(opening));
-        table.with_settings(rows)
+    /// Returns the id and the key of each row that is read, in their order.
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
+        let indices = self.indices.iter();
+        indices.map(|index| (&*self.ids[*index], &*self.keys[*index]))
     }
 
-    /// Returns the rows of the source in their order; `None` unless it was read to its end.
-    pub fn rows(&self) -> Option<Vec<ReadRow>> {
-        let reading = self.0.reading.lock();
-        let rows = reading.indices.iter().map(|index| ReadRow {
-            id: self.0.ids[*index].clone(),
-            key: self.0.keys[*index].clone(),
-        });
-        reading.is_delivered.then(|| rows.collect())
-    }
-
-    /// Returns whether the database has given no row, as when the table was locked.
-    pub fn is_empty(&self) -> bool {
-        self.0.reading.lock().indices.is_empty()
-    }
-
-    /// Returns the keys of the rows that it is to read.
-    pub fn keys(&self) -> &[Box<str>] {
-        &self.0.keys
-    }
-
-    pub(super) fn read_indices(&self) -> Vec<usize> {
-        self.0.reading.lock().indices.clone()
-    }
-
-    /// A batch that has not begun counts as cut.
-    pub(super) fn end(&self) -> BatchEnd {
-        self.0.reading.lock().end.clone().unwrap_or(BatchEnd::Cut)
-    }
-}
-
-impl BatchProgress {
-    fn open(self: &Arc<Self>, opening: &Opening) -> io::Result<OpenedText> {
-        let described = &self.described;
+    /// Moves the rows to the spool, and returns what is known about their table.
+    fn select(&mut self, opening: &Opening) -> io::Result<OpenedText> {
+        let described = Arc::clone(&self.described);
         let mut opened = Err(io::Error::other("the table has not answered"));
         let mut read = || {
             let (connection, _) = described.table.session.take()?;
@@ -97,10 +122,17 @@ impl BatchProgress {
                     .query
                     .with_rows(|table| described.key.select(table, &self.keys));
                 let access = DatabaseAccess::Shared(Arc::clone(transaction));
-                opened = open(access, query, Some(Arc::clone(self)), opening)
-                    .and_then(|rows| self.spool(rows, opening));
+                opened = prepare(&access, query, opening).map(|(rows, table)| {
+                    let written = rows.write_to(self, &access, &table, opening);
+                    let is_quick = self.elapsed() < READING_TIME / 2;
+                    self.end.get_or_insert(match written {
+                        Ok(()) => BatchEnd::Whole { is_quick },
+                        Err(fault) => BatchEnd::Failed(fault.into()),
+                    });
+                    OpenedText::without_rows(table)
+                });
                 // The server may still be sending, and only closing the connection stops that.
-                if !matches!(self.reading.lock().end, Some(BatchEnd::Whole { .. })) {
+                if !matches!(self.end, Some(BatchEnd::Whole { .. })) {
                     transaction.abandon();
                 }
                 Ok(())
@@ -108,47 +140,41 @@ impl BatchProgress {
         };
 
         if let Err(setback) = read() {
-            self.reading.lock().end = Some(BatchEnd::Failed(setback));
+            self.end = Some(BatchEnd::Failed(setback));
         }
         opened
     }
 
-    /// Moves all rows to the spool, and returns them from there.
-    fn spool(self: &Arc<Self>, mut rows: OpenedText, opening: &Opening) -> io::Result<OpenedText> {
-        let mut file = ScratchFile::new(&opening.spool);
-        let mut piece = Vec::new();
-        while rows
-            .text
-            .by_ref()
-            .take(PIECE_BYTES)
-            .read_to_end(&mut piece)?
-            > 0
-        {
-            file.append(&piece)?;
-            piece.clear();
-        }
-        rows.text = Box::new(SpooledRows {
-            file,
-            position: 0,
-            batch: Arc::clone(self),
-        });
-        Ok(rows)
+    fn elapsed(&self) -> Duration {
+        self.since_first_row
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 }
 
-/// Reader of the spooled rows.
-struct SpooledRows {
-    file: ScratchFile,
-    position: u64,
-    batch: Arc<BatchProgress>,
-}
+impl RowSink for KeyBatch {
+    /// An equal key in another spelling has another id, and the next listing finds that.
+    fn wants(&mut self, cells: &[Cell<'_>]) -> bool {
+        let id = self.described.key.id_of_row(cells);
+        self.since_first_row.get_or_insert_with(Stopwatch::start);
+        let next = self.indices.last().map_or(0, |last| last + 1);
+        self.current = (next..self.ids.len()).find(|index| self.ids[*index] == id);
+        self.current.is_some()
+    }
 
-impl io::Read for SpooledRows {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = (self.file.end() - self.position).min(buffer.len() as u64) as usize;
-        self.file.read(self.position, &mut buffer[..length])?;
-        self.position += length as u64;
-        self.batch.reading.lock().is_delivered = self.position == self.file.end();
-        Ok(length)
+    fn add(&mut self, row: Result<&[u8], ReadProblem>) -> io::Result<()> {
+        if let Ok(body) = row {
+            self.bodies.append(body)?;
+        }
+        self.lengths.push(row.map(|body| body.len() as u64));
+        self.indices.extend(self.current);
+        Ok(())
+    }
+
+    fn check_time(&mut self) -> Result<(), Fault> {
+        if self.elapsed() > READING_TIME && self.indices.len() < self.keys.len() {
+            self.end = Some(BatchEnd::Cut);
+            return Err(Fault::unavailable("the time of the batch is up"));
+        }
+        Ok(())
     }
 }

@@ -11,10 +11,9 @@ use geoclaim_common::{Fault, FaultKind};
 use super::{
     super::FAILING_ROWS,
     FollowSetback, FollowedTable,
-    batch::KeyBatch,
+    batch::{BatchEnd, KeyBatch},
     described::DescribedTable,
     pool::SILENCE,
-    progress::BatchEnd,
     ranges::{DIGEST, RowChanges, RowRanges, keys_of},
     session::ServerState,
 };
@@ -194,9 +193,9 @@ impl RowList {
     /// # Errors
     /// Returns what has ended its reading, if anything has.
     pub fn retry_batch(&mut self, batch: &KeyBatch) -> Result<(), FollowSetback> {
-        self.batch_rows = batch.keys().len().div_ceil(2).max(1);
-        match batch.end() {
-            BatchEnd::Failed(setback) => Err(self.described.table.cannot_follow(setback)),
+        self.batch_rows = batch.keys.len().div_ceil(2).max(1);
+        match batch.end.clone() {
+            Some(BatchEnd::Failed(setback)) => Err(self.described.table.cannot_follow(setback)),
             _ => Ok(()),
         }
     }
@@ -206,10 +205,10 @@ impl RowList {
     /// # Errors
     /// Returns what has kept it from reading the others.
     pub fn end_batch(&mut self, batch: &KeyBatch) -> Result<(), FollowSetback> {
-        let end = batch.end();
-        let read = batch.read_indices();
+        let end = batch.end.clone().unwrap_or(BatchEnd::Cut);
+        let read = &batch.indices;
         let passed = match end {
-            BatchEnd::Whole { .. } => batch.keys().len(),
+            BatchEnd::Whole { .. } => batch.keys.len(),
             _ => read.last().map_or(0, |last| last + 1),
         };
         for (index, key) in self.due.drain(..passed).enumerate() {
@@ -231,7 +230,7 @@ impl RowList {
             BatchEnd::Failed(FollowSetback::Failed(fault)) if fault.kind == FaultKind::Rejected => {
                 let failed = read.iter().rev().take(FAILING_ROWS).rev();
                 self.due
-                    .extend(failed.map(|index| batch.keys()[*index].clone()));
+                    .extend(failed.map(|index| batch.keys[*index].clone()));
                 return Err(self
                     .described
                     .table

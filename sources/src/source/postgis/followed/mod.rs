@@ -11,7 +11,6 @@ mod described;
 mod key;
 mod list;
 mod pool;
-mod progress;
 mod ranges;
 mod session;
 mod setback;
@@ -30,9 +29,8 @@ use crate::{
     identity::IdRule,
     source::{Source, database::DatabaseName, is_database, streamed_table::StreamedTable},
 };
-pub use batch::{KeyBatch, ReadRow};
+pub use batch::KeyBatch;
 pub use list::{Listing, RowList};
-pub(super) use progress::BatchProgress;
 pub use session::TableSession;
 pub use setback::FollowSetback;
 
@@ -46,6 +44,11 @@ pub struct FollowedTable {
     pub session: Arc<TableSession>,
     /// Digest of its shape when it was last described.
     last_shape: Mutex<Option<i64>>,
+}
+
+/// Returns a source that only carries settings.
+fn unopened(name: String) -> Source {
+    Source::opened_by(name, |_| Err(io::ErrorKind::Unsupported.into()))
 }
 
 fn not_followable() -> Fault {
@@ -113,11 +116,10 @@ impl FollowedTable {
             .map_err(|fault| unreadable(&name, fault))?;
 
         let shown = format!("{} ({})", name.shown, relation.name());
-        let template = Source::opened_by(shown, |_| Err(io::ErrorKind::Unsupported.into()));
         let geometry_columns = geometry_columns_of(&name, &table.options);
         Ok(Self {
             address: TableAddress::new(session.database(), &relation, geometry_columns),
-            template: table.with_settings(template),
+            template: table.with_settings(unopened(shown)),
             id_rule,
             session: Arc::clone(session),
             last_shape: Mutex::default(),
@@ -143,8 +145,8 @@ impl FollowedTable {
         FollowSetback::Failed(Fault::new(fault.kind, detail).caused_by(&fault))
     }
 
-    /// Gives a source of some rows the settings of the user's source.
-    fn with_settings(&self, rows: Source) -> Source {
+    /// Returns a source with the settings of the user's one, which checks the rows of a batch.
+    fn source(&self) -> Source {
         Source {
             choice: self.template.choice.clone(),
             ignores_crs: self.template.ignores_crs,
@@ -152,7 +154,7 @@ impl FollowedTable {
             purpose: self.template.purpose,
             is_file: self.template.is_file,
             needs_all_rows: true,
-            ..rows
+            ..unopened(self.name().to_owned())
         }
     }
 }
