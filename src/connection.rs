@@ -131,7 +131,7 @@ impl Connection {
     /// support conditional creates.
     ///
     /// The URL of the connection is then never opened, and can be empty. Give the URL if other programs use
-    /// the same store: a pulled copy remembers it, and pushes to a directory take turns by a lock in it.
+    /// the same store: a pulled copy remembers it, and pushes to a directory exclude each other by a lock in it.
     ///
     /// Such a client cannot tell the lifecycle rules of its bucket. So topics keep a state, for which the
     /// bucket must not delete objects, and a sweep of Kafka needs `Referrers::lifecycle`.

@@ -51,7 +51,7 @@ pub use crate::{
         cleaner::{clean_local, with_cleaner},
         delete_limit::{DeleteLimit, is_within_limit},
         input_sameness::InputSameness,
-        turn::Turn,
+        lease::PublishLease,
         upkeep::Upkeep,
     },
     state::{

@@ -194,7 +194,7 @@ impl ChoiceFile {
         let change = |entry: &mut WriterEntry| {
             if let Some(types) = types.as_ref().filter(|types| **types != entry.types) {
                 entry.types.clone_from(types);
-                // Inputs without a name can take turns, and copies would follow each turn. So the first one that
+                // Inputs without a name can alternate, and copies would follow each one. So the first one that
                 // disagrees with another ends the types for good.
                 if entry.name.is_none() {
                     let mut table = ledger.table_digest();

@@ -36,7 +36,7 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 #[derive(Clone, Debug)]
 pub struct FeedSender {
     events: mpsc::Sender<FeedEvent>,
-    room: Budget,
+    memory_budget: Budget,
     /// Start of the time of its events, if that is before the call.
     arrived: Option<Stopwatch>,
     /// Lives while the caller of a listener waits for its event.
@@ -50,11 +50,11 @@ pub struct FeedReceipt(oneshot::Receiver<Result<(), Fault>>);
 impl PublishJob {
     pub(crate) fn of_feed(connection: &Connection) -> (Self, FeedSender) {
         let (events, queue) = mpsc::channel(QUEUED_EVENTS);
-        let room = Budget::new(QUEUED_BYTES);
+        let memory_budget = Budget::new(QUEUED_BYTES);
         let job = Self::new(connection, JobInput::Feed(queue));
         let sender = FeedSender {
             events,
-            room,
+            memory_budget,
             arrived: None,
             caller: None,
         };
@@ -110,7 +110,7 @@ impl PublishJob {
 }
 
 impl FeedSender {
-    /// Adds a feature, or replaces the one with its id. Waits while the job has no room for it, and returns
+    /// Adds a feature, or replaces the one with its id. Waits while the queue of the job is full, and returns
     /// before it is durable. If the future is dropped while it waits, nothing is sent.
     ///
     /// # Errors
@@ -189,9 +189,9 @@ impl FeedSender {
             *bytes = bytes.slice(BYTE_ORDER_MARK.len()..);
         }
 
-        let room = tokio::select! {
+        let queue_reservation = tokio::select! {
             biased;
-            room = self.room.take(content.length()) => room,
+            queue_reservation = self.memory_budget.take(content.length()) => queue_reservation,
             () = self.closed() => return Err(ended("send")),
         };
 
@@ -202,7 +202,7 @@ impl FeedSender {
                 metadata,
                 arrived,
                 caller: self.caller.clone(),
-                room,
+                queue_reservation,
                 answer,
             })
             .await

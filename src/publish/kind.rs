@@ -19,7 +19,7 @@ use super::{
 
 /// What a job publishes, with the parts that this needs.
 pub(super) enum PublishKind {
-    /// Sends each feature of the sources, without a look at a state. That is all for a plain topic. A job that only
+    /// Sends each feature of the sources, without reading a state. That is all for a plain topic. A job that only
     /// deletes has no sources.
     Unfiltered(SourceList),
     /// The sources are a part of the topic. The filter appends, updates or corrects features.

@@ -16,7 +16,7 @@ use geoclaim_producer::{
     read::{InputNote, InputNotes},
 };
 use geoclaim_shard::plumbing::{
-    InputSameness, NoticeList, Shutdown, SnapshotRule, Turn, run_until_refused,
+    InputSameness, NoticeList, PublishLease, Shutdown, SnapshotRule, run_until_refused,
 };
 use serde::Serialize;
 use tokio::{sync::Semaphore, task::JoinSet};
@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{JobFuture, Notice, StateProgress, base::ProblemHandler};
 
-/// Time between two looks for new notes about an input that may never end.
+/// Time between two polls for new notes about an input that may never end.
 const NOTE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a job of any kind needs besides its publisher.
@@ -267,11 +267,11 @@ impl OpenPublish {
             let lease = if matches!(self.kind, PublishKind::Whole(..)) && !topic.is_dry_run {
                 tokio::select! {
                     biased;
-                    lease = Turn::take(&topic.connection, &topic.store, &topic.notices) => lease?,
+                    lease = PublishLease::take(&topic.connection, &topic.store, &topic.notices) => lease?,
                     () = shutdown.clone() => return Ok(self.status.interrupted()),
                 }
             } else {
-                Turn::Free
+                PublishLease::Free
             };
             // Without optimisation, each level above would copy the large future onto its stack.
             lease.during(Box::pin(self.run(shutdown))).await

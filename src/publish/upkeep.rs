@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 
 use super::changes::StateFilter;
 
-/// Time between two looks of a running feed at the last snapshot.
+/// Time between two polls of a running feed for the last snapshot.
 const FEED_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Further pause after a snapshot has failed, because each attempt reads the whole tail.
@@ -23,7 +23,7 @@ pub(super) async fn keep_regularly(
     let mut last_state: Option<CurrentState> = None;
     loop {
         tokio::time::sleep(FEED_INTERVAL).await;
-        // A known manifest is not read again, so a look costs the store one listing.
+        // A known manifest is not read again, so a poll costs the store one listing.
         let state = match last_state.take() {
             Some(state) => state.again().await,
             None => CurrentState::find(&upkeep.connection, &upkeep.store).await,

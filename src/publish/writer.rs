@@ -16,7 +16,7 @@ pub(super) const FILES: &str = "files";
 /// Writer of feeds and source topics. They delete only what they are told to, so they can share a topic.
 const CHANGES: &str = "changes";
 
-/// Time between two looks of a job that may never end at the name of the writer.
+/// Time between two polls of the name of the writer, for a job that may never end.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The name of a job, and the file of its topic.
@@ -134,7 +134,7 @@ pub(crate) async fn writer_of(connection: Connection) -> Result<WriterEntry, Fau
 
 pub(crate) async fn hand_over(connection: Connection, name: String) -> Result<WriterEntry, Fault> {
     check_name(&name)?;
-    // Without a look at the topic, because one that was deleted still has its writer.
+    // Without a check of the topic, because one that was deleted still has its writer.
     let file = WriterFile::new(&connection.readable_store().await?, connection.topic_name());
     if file.read().await?.name.is_none() {
         span(&connection).await?;

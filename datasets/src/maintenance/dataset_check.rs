@@ -7,7 +7,7 @@ use geoclaim_common::{
 };
 use geoclaim_shard::{
     Connection,
-    plumbing::{NoticeList, Turn, Worker},
+    plumbing::{NoticeList, PublishLease, Worker},
 };
 use object_store::{ObjectStore as _, path::Path};
 use serde::Serialize;
@@ -117,7 +117,7 @@ impl DatasetCheck {
             let can_list = true;
             self.latest(&files, can_list).await?;
             let notices = NoticeList::new(self.connection.notice_handler());
-            let turn = Turn::of_dataset(url, &store, Some(name), &notices).await?;
+            let turn = PublishLease::of_dataset(url, &store, Some(name), &notices).await?;
             return turn
                 .during(Box::pin(self.repair_files(&files, &notices)))
                 .await;

@@ -49,7 +49,7 @@ pub async fn lock_other_datasets(
         if local_topics.contains(name) {
             continue;
         }
-        // The file of `Turn::of_dataset`, which would wait.
+        // The file of `PublishLease::of_dataset`, which would wait.
         let file = geoclaim_common::platform::open_lock(&folder.join(format!(".{name}.lock")));
         match file.ok().and_then(|file| FileLock::try_new(file).ok()) {
             Some(turn) if ReleaseFiles::of(store, name).committed().await?.is_none() => {

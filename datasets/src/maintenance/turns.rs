@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use geoclaim_common::{Fault, store::Store};
 use geoclaim_shard::{
     Connection,
-    plumbing::{NoticeList, Turn},
+    plumbing::{NoticeList, PublishLease},
 };
 
 /// Takes the turns of datasets, so that no push runs beside a sweep.
@@ -26,8 +26,8 @@ impl DatasetTurns {
         }
     }
 
-    pub(super) async fn take(&self, name: Option<&str>) -> Result<Turn, Fault> {
-        Turn::of_dataset(&self.url, &self.store, name, &self.notices).await
+    pub(super) async fn take(&self, name: Option<&str>) -> Result<PublishLease, Fault> {
+        PublishLease::of_dataset(&self.url, &self.store, name, &self.notices).await
     }
 
     /// Runs `work` in the turns of all these datasets. All sweeps take them in the same order.

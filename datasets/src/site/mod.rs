@@ -29,7 +29,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{Fault, Spool, store::layout::RELEASES};
 use geoclaim_shard::{
     Connection,
-    plumbing::{NoticeList, TRANSFERS, Turn},
+    plumbing::{NoticeList, PublishLease, TRANSFERS},
 };
 use object_store::path::Path;
 use parking_lot::Mutex;
@@ -243,7 +243,7 @@ impl DatasetSite {
     async fn refresh_list(&self) -> Result<(), Fault> {
         let store = &self.files.0.store;
         let url = self.connection.store_url();
-        let turn = Turn::of_dataset(url, store, Some(LIST_TURN), &self.notices).await?;
+        let turn = PublishLease::of_dataset(url, store, Some(LIST_TURN), &self.notices).await?;
         turn.during(Box::pin(self.write_list())).await
     }
 

@@ -84,7 +84,7 @@ impl PublisherBuilder {
         self
     }
 
-    /// Lets a gate identify the events instead of a history, and decide which are sent. Default: none,
+    /// Lets a change filter identify the events instead of a history, and decide which are sent. Default: none,
     /// and all events are sent.
     pub fn change_filter(mut self, filter: Arc<dyn ChangeFilter>) -> Self {
         self.publisher.change_filter = Some(filter);

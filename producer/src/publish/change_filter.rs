@@ -35,7 +35,7 @@ pub trait ChangeFilter: Send + Sync {
     fn digest(&self, envelope: &Envelope) -> Option<i64>;
 
     /// Returns a claim check that the state has of the feature of an event, if the body may be the
-    /// same. The flag says whether the gate holds unchanged events back.
+    /// same. The flag says whether the change filter holds unchanged events back.
     fn known_claim(
         &self,
         event: Envelope,
@@ -63,7 +63,7 @@ pub trait ChangeFilter: Send + Sync {
 
 /// Judges a whole input before anything of it is sent.
 pub trait InputJudge: Send + Sync {
-    /// Returns whether the events that have passed the gate are sent. The report and the notes are those of
+    /// Returns whether the events that have passed the change filter are sent. The report and the notes are those of
     /// the input, which is read to its end.
     fn accepts<'a>(
         &'a self,

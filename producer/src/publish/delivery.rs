@@ -43,7 +43,7 @@ pub(super) struct PublishRun<'a> {
     publisher: &'a Publisher,
     putter: Arc<Putter>,
     history: RunHistory,
-    /// Number of events that the gate has held back.
+    /// Number of events that the change filter has held back.
     skipped: u64,
     /// Features with an event that was not published. Their later events are not sent. Empty for a feed.
     failed_features: HashSet<String>,
@@ -72,7 +72,7 @@ struct EventInFlight {
 /// Record that the writer has.
 enum RecordDelivery {
     Inline(PendingWrite),
-    /// A task, which can look at the body again while the run waits for the writer or the store.
+    /// A task, which can check the body again while the run waits for the writer or the store.
     Stored(BoxFuture<'static, DeliveryOutcome>),
 }
 
@@ -142,7 +142,7 @@ impl<'a> PublishRun<'a> {
         self.send_all(ready).await;
     }
 
-    /// Reads the whole input, and holds the events that pass the gate. Publishes them if the judge accepts the
+    /// Reads the whole input, and holds the events that pass the change filter. Publishes them if the judge accepts the
     /// input, until `shutdown` completes or a fault stops the run.
     pub(super) async fn publish_judged(
         &mut self,
@@ -272,7 +272,7 @@ impl<'a> PublishRun<'a> {
         let _ = tokio::time::timeout(timeout, settle).await;
     }
 
-    /// Returns the history of the run, the number of events that the gate has held back, and the fault
+    /// Returns the history of the run, the number of events that the change filter has held back, and the fault
     /// that stopped the run, if any.
     pub(super) fn end(self) -> (RunHistory, u64, Option<Fault>) {
         (self.history, self.skipped, self.stop_fault)

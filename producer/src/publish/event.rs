@@ -29,11 +29,11 @@ pub(super) struct PreparedEvent {
     pub(super) unchanged: Option<Box<HashedBody>>,
     /// Body that is ready for the store, but was not put. It needs a put if the event is sent.
     pub(super) unstored: Option<Box<Body>>,
-    /// Whether it has passed the gate, and has its event id.
+    /// Whether it has passed the change filter, and has its event id.
     pub(super) is_decided: bool,
     /// Patch that was begun with the upload.
     pub(super) draft: Option<Box<PatchDraft>>,
-    pub(super) share: Reservation,
+    pub(super) reservation: Reservation,
     pub(super) span: Span,
 }
 
@@ -43,7 +43,7 @@ impl PreparedEvent {
         source: Arc<str>,
         location: SourceLocation,
         envelope: Envelope,
-        share: Reservation,
+        reservation: Reservation,
         span: Span,
     ) -> Self {
         Self {
@@ -59,7 +59,7 @@ impl PreparedEvent {
             unstored: None,
             is_decided: false,
             draft: None,
-            share,
+            reservation,
             span,
         }
     }

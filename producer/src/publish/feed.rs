@@ -36,7 +36,7 @@ use super::{
     lanes::{FeatureLanes, ReleasedEvent, in_input_order},
     measure::off_thread,
     memory::{InputReservation, MemoryBudgets},
-    receipts::{FeedReply, ReceiptTurn, UNANSWERED_EVENTS},
+    receipts::{FeedReply, ReceiptPosition, UNANSWERED_EVENTS},
 };
 use crate::{history::forget_deleted, put::Putter};
 
@@ -65,8 +65,8 @@ pub struct FeedEvent {
     pub arrived: Stopwatch,
     /// Lives while the caller of a service waits for the event. After that, an independent feed sends no record.
     pub caller: Option<std::sync::Weak<()>>,
-    /// Its room in the queue.
-    pub room: Reservation,
+    /// Its reservation in the queue.
+    pub queue_reservation: Reservation,
     /// Gets the result. It is dropped if the run ends without one.
     pub answer: oneshot::Sender<Result<(), Fault>>,
 }
@@ -92,7 +92,7 @@ struct AdmittedEvent {
     reply: FeedReply,
 }
 
-/// What such an event says, with its share of the memory.
+/// What such an event says, with its reservation of memory.
 pub(super) enum AdmittedContent {
     Body(Bytes, InputReservation),
     Deletion(String, Reservation),
@@ -152,7 +152,7 @@ impl FeedInput {
         .boxed()
     }
 
-    /// Returns the events in their order, each when there is room for it.
+    /// Returns the events in their order, each when it has its reservation.
     fn admitted(
         self,
         publisher: &Publisher,
@@ -161,7 +161,7 @@ impl FeedInput {
         let deleted = Arc::clone(&self.deleted);
         let queue = self.queue(closing);
 
-        let room = MemoryBudgets::new(&publisher.settings, publisher.order);
+        let budgets = MemoryBudgets::new(&publisher.settings, publisher.order);
         let unanswered = (publisher.order == EventOrder::Feature)
             .then(|| Arc::new(Semaphore::new(UNANSWERED_EVENTS)));
         let mut ids = EventIds::default();
@@ -169,7 +169,7 @@ impl FeedInput {
             .enumerate()
             .then(move |(number, event)| {
                 let number = number as u64;
-                let room = Arc::clone(&room);
+                let budgets = Arc::clone(&budgets);
                 let unanswered = unanswered.clone();
                 let mut reply = FeedReply::new(event.answer, event.content.is_deletion(), &deleted);
                 reply.event_id = ids.take();
@@ -178,12 +178,12 @@ impl FeedInput {
                     if let Some(unanswered) = unanswered {
                         // The semaphore is never closed.
                         let permit = unanswered.acquire_owned().await.ok();
-                        reply.turn = permit.map(|_room| ReceiptTurn { number, _room });
+                        reply.position = permit.map(|_permit| ReceiptPosition { number, _permit });
                     }
-                    let content = event.content.admitted(room).await;
-                    // The event is in the publisher's memory budget now, and frees its room in the
+                    let content = event.content.admitted(budgets).await;
+                    // The event is in the publisher's memory budget now, and frees its reservation in the
                     // queue.
-                    drop(event.room);
+                    drop(event.queue_reservation);
                     AdmittedEvent {
                         content,
                         metadata: event.metadata,
@@ -219,26 +219,28 @@ impl FeedContent {
         matches!(self, Self::Deletion(_))
     }
 
-    /// Waits until there is room for it, in memory or in the spool.
-    pub(super) async fn admitted(self, room: Arc<MemoryBudgets>) -> AdmittedContent {
-        let (share, file) = room.reserve(self.length()).await;
+    /// Waits until it has its reservation, in memory or in the spool.
+    pub(super) async fn admitted(self, budgets: Arc<MemoryBudgets>) -> AdmittedContent {
+        let (reservation, file) = budgets.reserve(self.length()).await;
         let bytes = match self {
             Self::Body(bytes) => bytes,
-            Self::Spooled(bytes) => return AdmittedContent::Body(bytes, share),
-            Self::Deletion(id) => return AdmittedContent::Deletion(id, share.granted().await),
+            Self::Spooled(bytes) => return AdmittedContent::Body(bytes, reservation),
+            Self::Deletion(id) => {
+                return AdmittedContent::Deletion(id, reservation.granted().await);
+            }
         };
         if let Some(file) = file {
             let body = bytes.clone();
-            if let Some(spooled) = off_thread(move || room.spooled(&body, file)).await {
-                return AdmittedContent::Body(spooled, share);
+            if let Some(spooled) = off_thread(move || budgets.spooled(&body, file)).await {
+                return AdmittedContent::Body(spooled, reservation);
             }
         }
-        AdmittedContent::Body(bytes, InputReservation::Held(share.granted().await))
+        AdmittedContent::Body(bytes, InputReservation::Held(reservation.granted().await))
     }
 }
 
 impl Publisher {
-    /// Begins to find the feature of an event that has its room.
+    /// Begins to find the feature of an event that has its reservation.
     pub(super) fn identify_content(
         self: &Arc<Self>,
         content: AdmittedContent,
@@ -248,19 +250,21 @@ impl Publisher {
         has_histories: bool,
     ) -> Identifying {
         match content {
-            AdmittedContent::Body(bytes, share) => {
+            AdmittedContent::Body(bytes, reservation) => {
                 let raw = RawBody {
                     bytes,
                     place: location,
                 };
                 let measured_item = self.measure_if_small(InputItem {
                     source: SOURCE.into(),
-                    item: self.body_of_feed(raw, metadata).map(|body| (body, share)),
+                    item: self
+                        .body_of_feed(raw, metadata)
+                        .map(|body| (body, reservation)),
                 });
                 self.identify(measured_item, putter)
             }
-            AdmittedContent::Deletion(id, share) => {
-                let event = self.deletion(id, metadata, location, share, has_histories);
+            AdmittedContent::Deletion(id, reservation) => {
+                let event = self.deletion(id, metadata, location, reservation, has_histories);
                 Either::Left(ready(event))
             }
         }
@@ -298,7 +302,7 @@ impl Publisher {
         id: String,
         mut metadata: EventMetadata,
         location: SourceLocation,
-        share: Reservation,
+        reservation: Reservation,
         has_histories: bool,
     ) -> IdentifiedEvent {
         let span = publish_in_trace(SOURCE, trace_headers(&mut metadata));
@@ -309,7 +313,7 @@ impl Publisher {
         });
         let event = Box::new(PreparedEvent {
             has_own_id,
-            ..PreparedEvent::new(SOURCE.into(), location, envelope, share, span)
+            ..PreparedEvent::new(SOURCE.into(), location, envelope, reservation, span)
         });
         if !has_histories {
             return IdentifiedEvent::Ready(Ok(event));

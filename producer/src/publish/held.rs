@@ -53,7 +53,7 @@ impl HeldEvents {
         self.count
     }
 
-    /// Adds an event that has passed the gate, and frees its memory.
+    /// Adds an event that has passed the change filter, and frees its memory.
     pub(super) fn push(&mut self, event: PreparedEvent) -> Result<(), Fault> {
         if self.sources.last() != Some(&event.source) {
             self.sources.push(event.source);
@@ -113,8 +113,8 @@ impl HeldEvents {
         }
     }
 
-    /// Reads the events on a separate thread, each when the memory budget has room for it.
-    fn read_all(mut self, room: Arc<MemoryBudgets>) -> mpsc::Receiver<Prepared> {
+    /// Reads the events on a separate thread, each when it fits into the memory budget.
+    fn read_all(mut self, budgets: Arc<MemoryBudgets>) -> mpsc::Receiver<Prepared> {
         let (sender, receiver) = mpsc::channel(4 * BATCH);
         let runtime = Handle::current();
         let dispatch = tracing::dispatcher::get_default(Clone::clone);
@@ -123,7 +123,7 @@ impl HeldEvents {
             let mut file = ScratchReader::new(std::mem::take(&mut self.file));
             for _ in 0..self.count {
                 let event = self
-                    .read_event(&mut file, &room, &runtime)
+                    .read_event(&mut file, &budgets, &runtime)
                     .map_err(|fault| {
                         let problem = fault.detail.clone();
                         let mut failure = UnpublishedEvent::failed(
@@ -147,7 +147,7 @@ impl HeldEvents {
     fn read_event(
         &mut self,
         file: &mut ScratchReader,
-        room: &MemoryBudgets,
+        budgets: &MemoryBudgets,
         runtime: &Handle,
     ) -> Result<Box<PreparedEvent>, Fault> {
         let [source, index, offset, line, column, lengths @ ..] =
@@ -158,8 +158,8 @@ impl HeldEvents {
 
         let is_inline = text.is_empty();
         let counted = if is_inline { &mut value } else { &mut text };
-        let share =
-            runtime.block_on(async { admit(counted, room, &self.spool).await.granted().await });
+        let reservation =
+            runtime.block_on(async { admit(counted, budgets, &self.spool).await.granted().await });
         let source = Arc::clone(&self.sources[source as usize]);
         let location = SourceLocation {
             index,
@@ -170,7 +170,7 @@ impl HeldEvents {
         let span = trace::publish(&source);
         let envelope = Envelope::decode_shared(&value)?;
 
-        let mut event = PreparedEvent::new(source, location, envelope, share, span);
+        let mut event = PreparedEvent::new(source, location, envelope, reservation, span);
         event.is_decided = true;
         if is_inline {
             event.encoded = Some(value);

@@ -109,7 +109,7 @@ impl Publisher {
     }
 }
 
-/// Returns the id that a body has if it is valid, without a look at its coordinates. Returns `None` if
+/// Returns the id that a body has if it is valid, without reading its coordinates. Returns `None` if
 /// only measuring can tell.
 fn id_at_a_glance(raw: &RawBody, rule: &IdRule) -> Option<String> {
     let body = &*raw.bytes;

@@ -1,12 +1,12 @@
 //! Publishes each event of a feed in a task of its own, so that an outage fails only the events that it touches.
 //!
 //! One loop admits the events in their order. It puts each into the queues for all that it will wait for: its
-//! memory, a place among the uploads, and the turn of its feature. So an event never waits for a later one.
+//! memory, a place among the uploads, and the permit of its feature. So an event never waits for a later one.
 //!
-//! An event keeps its turn until the writer has its record, or until it has failed and will never be sent. The
+//! An event keeps its permit until the writer has its record, or until it has failed and will never be sent. The
 //! writer keeps the order from there on. So a failed event never follows a later one of its feature.
 //!
-//! An upload that has begun outlives its event, without the turn and without a record. So under overload, the line
+//! An upload that has begun outlives its event, without the permit and without a record. So under overload, the line
 //! to the store still carries bodies that the repeats of their events find there.
 
 use std::{
@@ -55,9 +55,9 @@ struct FeedAdmission {
     feed: Arc<IndependentFeed>,
     deleted: Arc<AtomicU64>,
     has_histories: bool,
-    room: Arc<MemoryBudgets>,
+    budgets: Arc<MemoryBudgets>,
     uploads: Arc<Semaphore>,
-    turns: FeatureTurns,
+    permits: FeaturePermits,
     ids: EventIds,
     count: u64,
 }
@@ -80,7 +80,7 @@ struct Deadline {
 
 /// Lets the events of each feature go one after the other.
 #[derive(Default)]
-struct FeatureTurns(HashMap<String, Weak<Semaphore>>);
+struct FeaturePermits(HashMap<String, Weak<Semaphore>>);
 
 /// Permit of a semaphore, for which its future already has a place in the queue.
 type QueuedPermit = BoxFuture<'static, Option<OwnedSemaphorePermit>>;
@@ -94,12 +94,12 @@ impl IndependentFeed {
     ) -> impl Stream<Item = (FeedOutcome, FeedReply)> {
         let settings = &self.publisher.settings;
         let admission = FeedAdmission {
-            room: MemoryBudgets::new(settings, self.publisher.order),
+            budgets: MemoryBudgets::new(settings, self.publisher.order),
             uploads: Arc::new(Semaphore::new(settings.concurrency)),
             feed: Arc::new(self),
             deleted: Arc::clone(&input.deleted),
             has_histories: input.has_histories,
-            turns: FeatureTurns::default(),
+            permits: FeaturePermits::default(),
             ids: EventIds::default(),
             count: 0,
         };
@@ -153,12 +153,12 @@ impl IndependentFeed {
         }
     }
 
-    /// Stores a large body. Then waits for the turn of the event, sends its record, and waits for the
+    /// Stores a large body. Then waits for the permit of the event, sends its record, and waits for the
     /// acknowledgement.
     async fn publish(
         self: Arc<Self>,
         preparation: FeedPreparation,
-        turn: QueuedPermit,
+        permit: QueuedPermit,
         event_id: String,
         deadline: Deadline,
     ) -> FeedOutcome {
@@ -171,8 +171,8 @@ impl IndependentFeed {
             event.envelope.event_id = event_id;
         }
 
-        let turn = deadline
-            .limit("an earlier event of its feature", turn)
+        let permit = deadline
+            .limit("an earlier event of its feature", permit)
             .await?;
         // A patch must leave time for the rest, because its failure fails no event.
         if let Some(patcher) = &publisher.patcher
@@ -206,7 +206,7 @@ impl IndependentFeed {
             .limit("the topic", publisher.writer.send(record))
             .await?;
         // The writer has queued the record, so the next event of the feature cannot overtake it.
-        drop(turn);
+        drop(permit);
 
         let putter = Arc::clone(&self.putter);
         let mut delivery = Box::pin(async move {
@@ -227,7 +227,7 @@ impl IndependentFeed {
 }
 
 impl FeedAdmission {
-    /// Waits until there is room for an event and its feature is known. Then starts its task.
+    /// Waits until an event has its reservation, and its feature is known. Then starts its task.
     async fn admit(
         &mut self,
         event: FeedEvent,
@@ -247,14 +247,14 @@ impl FeedAdmission {
         let putter = Arc::new(feed.putter.for_event(Arc::clone(&waits)));
 
         let identifying = async {
-            let admitting = event.content.admitted(Arc::clone(&self.room));
+            let admitting = event.content.admitted(Arc::clone(&self.budgets));
             let content = deadline.limit("memory", admitting).await.inspect_err(|_| {
                 // A failed deletion is counted as read when its reply is sent.
                 let counters = &feed.publisher.counters;
                 add(&counters.read, u64::from(reply.deleted.is_none()));
             })?;
-            // The event is in the publisher's memory budget now, and frees its room in the queue.
-            drop(event.room);
+            // The event is in the publisher's memory budget now, and frees its reservation in the queue.
+            drop(event.queue_reservation);
             let identifying = feed.publisher.identify_content(
                 with_limited_wait(content, &waits),
                 event.metadata,
@@ -289,9 +289,9 @@ impl FeedAdmission {
             }
         };
 
-        let turn = self.turns.queue(&feature_id);
+        let permit = self.permits.queue(&feature_id);
         deadline.feature_id = Some(feature_id);
-        let publishing = in_task(feed.publish(preparation, turn, self.ids.take(), deadline));
+        let publishing = in_task(feed.publish(preparation, permit, self.ids.take(), deadline));
         Either::Right(publishing.map(|outcome| (stop_only_for_settings(outcome), reply)))
     }
 }
@@ -357,21 +357,22 @@ impl Deadline {
     }
 }
 
-impl FeatureTurns {
-    /// Returns the turn of the next event of a feature.
+impl FeaturePermits {
+    /// Returns the permit of the next event of a feature.
     fn queue(&mut self, feature_id: &str) -> QueuedPermit {
-        if let Some(turns) = self.0.get(feature_id).and_then(Weak::upgrade) {
-            return queue_for(turns);
+        if let Some(permits) = self.0.get(feature_id).and_then(Weak::upgrade) {
+            return queue_for(permits);
         }
 
-        // The map grows only if the features with open events need the room.
+        // The map grows only if the features with open events need the capacity.
         if self.0.len() == self.0.capacity() {
-            self.0.retain(|_, turns| turns.strong_count() > 0);
+            self.0.retain(|_, semaphore| semaphore.strong_count() > 0);
             self.0.reserve(self.0.len());
         }
-        let turns = Arc::new(Semaphore::new(1));
-        self.0.insert(feature_id.to_owned(), Arc::downgrade(&turns));
-        queue_for(turns)
+        let permits = Arc::new(Semaphore::new(1));
+        self.0
+            .insert(feature_id.to_owned(), Arc::downgrade(&permits));
+        queue_for(permits)
     }
 }
 
@@ -394,11 +395,11 @@ mod tests {
 
     #[test]
     fn a_turn_comes_after_all_earlier_ones_of_its_feature_even_if_one_between_gives_up() {
-        let mut turns = FeatureTurns::default();
-        let first = turns.queue("a");
-        let second = turns.queue("a");
-        let mut third = turns.queue("a");
-        assert!(turns.queue("b").now_or_never().is_some());
+        let mut permits = FeaturePermits::default();
+        let first = permits.queue("a");
+        let second = permits.queue("a");
+        let mut third = permits.queue("a");
+        assert!(permits.queue("b").now_or_never().is_some());
 
         drop(second);
         assert!((&mut third).now_or_never().is_none());
@@ -408,12 +409,12 @@ mod tests {
 
     #[test]
     fn features_without_open_events_are_forgotten() {
-        let mut turns = FeatureTurns::default();
-        let _open = turns.queue("open");
+        let mut permits = FeaturePermits::default();
+        let _open = permits.queue("open");
         for number in 0..10_000 {
-            drop(turns.queue(&number.to_string()));
+            drop(permits.queue(&number.to_string()));
         }
-        assert!(turns.0.len() < 100, "{}", turns.0.len());
-        assert!(turns.queue("open").now_or_never().is_none());
+        assert!(permits.0.len() < 100, "{}", permits.0.len());
+        assert!(permits.queue("open").now_or_never().is_none());
     }
 }

@@ -1,5 +1,5 @@
 //! Reads the sources of a publisher on a separate thread. Before it passes on a body, the thread
-//! waits until the memory budget has room for it, or moves the body to the spool.
+//! waits until it fits into the memory budget, or moves the body to the spool.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::{
 /// Maximum number of bodies in a batch.
 pub(super) const BATCH: usize = 512;
 
-/// Body with its share of the memory budget, or a problem.
+/// Body with its reservation in the memory budget, or a problem.
 pub(super) struct InputItem {
     pub(super) source: Arc<str>,
     pub(super) item: Result<(InputBody, InputReservation), ReadProblem>,
@@ -27,7 +27,7 @@ pub(super) struct InputItem {
 pub(super) fn read_all<B: Iterator<Item = Result<InputBody, ReadProblem>>>(
     sources: impl Iterator<Item = (Arc<str>, B)> + Send + 'static,
     settings: &PublishSettings,
-    room: Arc<MemoryBudgets>,
+    budgets: Arc<MemoryBudgets>,
 ) -> mpsc::Receiver<InputItem> {
     let (sender, receiver) = mpsc::channel(4 * BATCH);
     let spool = settings.read_options().spool;
@@ -37,8 +37,9 @@ pub(super) fn read_all<B: Iterator<Item = Result<InputBody, ReadProblem>>>(
         for (name, bodies) in sources {
             for item in bodies {
                 let item = item.map(|mut body| {
-                    let share = runtime.block_on(admit(&mut body.raw.bytes, &room, &spool));
-                    (body, share)
+                    let reservation =
+                        runtime.block_on(admit(&mut body.raw.bytes, &budgets, &spool));
+                    (body, reservation)
                 });
                 let item = InputItem {
                     source: Arc::clone(&name),
@@ -53,28 +54,28 @@ pub(super) fn read_all<B: Iterator<Item = Result<InputBody, ReadProblem>>>(
     receiver
 }
 
-/// Waits until there is room for a body. `spool` says which bodies the reader has put into a file. Blocks.
+/// Waits until a body has its reservation. `spool` says which bodies the reader has put into a file. Blocks.
 pub(super) async fn admit(
     body: &mut Bytes,
-    room: &MemoryBudgets,
+    budgets: &MemoryBudgets,
     spool: &Spool,
 ) -> InputReservation {
     let length = body.len() as u64;
     let (budget, length) = if spool.takes(length) {
         // The body is in a file, so it does not count as memory.
-        (&room.files, length)
-    } else if room.may_spool(length) {
-        let (share, file) = room.reserve(length).await;
-        let Some(spooled) = file.and_then(|file| room.spooled(body, file)) else {
-            return InputReservation::Held(share.granted().await);
+        (&budgets.files, length)
+    } else if budgets.may_spool(length) {
+        let (reservation, file) = budgets.reserve(length).await;
+        let Some(spooled) = file.and_then(|file| budgets.spooled(body, file)) else {
+            return InputReservation::Held(reservation.granted().await);
         };
         *body = spooled;
-        return share;
+        return reservation;
     } else {
-        room.share_of(length)
+        budgets.budget_of(length)
     };
 
-    // If the budget is full, wait for room for many bodies. Otherwise each acknowledgement would
+    // If the budget is full, wait until many bodies fit. Otherwise each acknowledgement would
     // wake this thread.
     if budget.free_bytes() < length {
         drop(budget.take(budget.all_bytes() / 16).await);

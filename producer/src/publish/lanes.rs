@@ -1,7 +1,7 @@
 //! Keeps the order of the input, or lets events pass the uploads of other features.
 //!
 //! A feature has a *lane* while one of its events is not ready. Its later events queue there, and all
-//! other events pass. Each waiting event keeps its share of the memory or of the spool, which bounds the lanes.
+//! other events pass. Each waiting event keeps its reservation of memory or of the spool, which bounds the lanes.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -66,7 +66,7 @@ pub(super) struct FeatureLanes<S> {
     input: Pin<Box<Fuse<S>>>,
     lanes: HashMap<String, VecDeque<LaneEntry>>,
     count: u64,
-    /// Work that waits for its turn, in the order of the input.
+    /// Work that has not started yet, in the order of the input.
     queued: VecDeque<BoxFuture<'static, FinishedWork>>,
     /// Tasks, so that signing an upload delays no other event. They end when this is dropped.
     running: JoinSet<FinishedWork>,

@@ -52,7 +52,7 @@ pub(super) enum MeasuredItem {
     Done(MeasuredEvent, usize),
 }
 
-/// Body with the name of its source, and its share of the memory.
+/// Body with the name of its source, and its reservation of memory.
 pub(super) type UnmeasuredBody = (Arc<str>, InputBody, InputReservation);
 
 /// Event with the body that must be stored first, if any.
@@ -89,11 +89,13 @@ impl Publisher {
     /// Measures the body of an item, unless it is large or waits for memory.
     pub(super) fn measure_if_small(&self, InputItem { source, item }: InputItem) -> MeasuredItem {
         match item {
-            Ok((body, share)) => match (body.raw.bytes.len(), share) {
-                (bytes @ ..=SMALL_BODY_BYTES, InputReservation::Held(share)) => {
-                    MeasuredItem::Done(self.measure(source, body, share), bytes)
+            Ok((body, reservation)) => match (body.raw.bytes.len(), reservation) {
+                (bytes @ ..=SMALL_BODY_BYTES, InputReservation::Held(reservation)) => {
+                    MeasuredItem::Done(self.measure(source, body, reservation), bytes)
                 }
-                (bytes, share) => MeasuredItem::Unmeasured(Box::new((source, body, share)), bytes),
+                (bytes, reservation) => {
+                    MeasuredItem::Unmeasured(Box::new((source, body, reservation)), bytes)
+                }
             },
             Err(problem) => {
                 let span = trace::publish(&source);
@@ -118,10 +120,10 @@ impl Publisher {
         unmeasured: Box<UnmeasuredBody>,
     ) -> MeasuredEvent {
         let publisher = self.clone();
-        let (source, body, share) = *unmeasured;
-        // Also a body in the spool needs its share: its corrected and compressed forms are in memory.
-        let share = share.granted().await;
-        off_thread(move || publisher.measure(source, body, share)).await
+        let (source, body, reservation) = *unmeasured;
+        // Also a body in the spool needs its reservation: its corrected and compressed forms are in memory.
+        let reservation = reservation.granted().await;
+        off_thread(move || publisher.measure(source, body, reservation)).await
     }
 
     /// Checks the coordinates of a body of a feed. For other input, its reader has done that.
@@ -175,7 +177,12 @@ impl Publisher {
 
     /// Validates and measures a body, and builds its event. Also returns the body if it is too
     /// large to be inline, and must be stored.
-    fn measure(&self, source: Arc<str>, mut body: InputBody, share: Reservation) -> MeasuredEvent {
+    fn measure(
+        &self,
+        source: Arc<str>,
+        mut body: InputBody,
+        reservation: Reservation,
+    ) -> MeasuredEvent {
         let mut sender_metadata = body.metadata.take();
         let span = match &mut sender_metadata {
             Some(metadata) => trace::publish_in_trace(&source, trace_headers(metadata)),
@@ -242,7 +249,7 @@ impl Publisher {
                 .and_then(|filter| filter.digest(&record.envelope)),
             has_own_id: origin.has_own_id(),
             text: record.body.as_ref().map(|body| body.bytes().clone()),
-            ..PreparedEvent::new(source, body.raw.place, record.envelope, share, span)
+            ..PreparedEvent::new(source, body.raw.place, record.envelope, reservation, span)
         });
         let body = record
             .body

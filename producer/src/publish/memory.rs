@@ -1,6 +1,6 @@
-//! Room for the bodies in flight: in memory, and in the spool for those that wait for memory.
+//! Budgets for the bodies in flight: in memory, and in the spool for those that wait for memory.
 //!
-//! Bodies get their shares of the memory in the order of the input. So a body that waits for an earlier
+//! Bodies get their reservations of memory in the order of the input. So a body that waits for an earlier
 //! event of its feature never has the memory that this event needs.
 
 use std::sync::{Arc, Once};
@@ -14,7 +14,7 @@ use super::{EventOrder, PublishSettings};
 /// Maximum number of bodies that wait in the spool. Each is a memory map, and a process has few of those.
 const SPOOLED_BODIES: u64 = 4_096;
 
-/// Share of a body in the memory budget.
+/// Reservation of a body in the memory budget.
 pub(super) enum InputReservation {
     Held(Reservation),
     /// The request already waits in the queue of the budget.
@@ -22,19 +22,19 @@ pub(super) enum InputReservation {
 }
 
 impl InputReservation {
-    /// Waits until the body has its share.
+    /// Waits until the body has its reservation.
     pub(super) async fn granted(self) -> Reservation {
         match self {
-            Self::Held(share) => share,
+            Self::Held(reservation) => reservation,
             Self::Requested(request) => request.await,
         }
     }
 }
 
-/// Bytes in a file, which keep their room in the spool for as long as they exist.
+/// Bytes in a file, which keep their reservation in the spool for as long as they exist.
 struct WaitingBytes {
     bytes: Bytes,
-    _room: Reservation,
+    _reservation: Reservation,
 }
 
 impl AsRef<[u8]> for WaitingBytes {
@@ -55,18 +55,18 @@ pub struct MemoryBudgets {
     spool: Spool,
     inline_limit_bytes: u64,
     /// Most bytes that one large body counts with.
-    largest_share_bytes: u64,
+    largest_reservation_bytes: u64,
     /// Warning that the spool cannot be written.
     unwritable: Once,
 }
 
 impl MemoryBudgets {
     /// With [`EventOrder::Feature`], uploads must not take the memory of the events that pass them. So
-    /// small bodies have a quarter for themselves. A large one counts with at most half, which leaves room
+    /// small bodies have a quarter for themselves. A large one counts with at most half, which leaves memory
     /// for further uploads, but not for a second one of its size.
     pub fn new(settings: &PublishSettings, order: EventOrder) -> Arc<Self> {
         let total_bytes = settings.in_flight_bytes;
-        let (small, large, largest_share_bytes) = match order {
+        let (small, large, largest_reservation_bytes) = match order {
             EventOrder::Input => {
                 let shared = Budget::new(total_bytes);
                 (shared.clone(), shared, u64::MAX)
@@ -84,17 +84,17 @@ impl MemoryBudgets {
             files: Budget::new(settings.spool.max_bytes),
             spool: settings.spool.clone(),
             inline_limit_bytes: settings.inline_limit_bytes as u64,
-            largest_share_bytes,
+            largest_reservation_bytes,
             unwritable: Once::new(),
         })
     }
 
     /// Returns the memory budget of a body, and the bytes that it takes there.
-    pub(super) fn share_of(&self, length: u64) -> (&Budget, u64) {
+    pub(super) fn budget_of(&self, length: u64) -> (&Budget, u64) {
         if length < self.inline_limit_bytes {
             (&self.small, length)
         } else {
-            (&self.large, length.min(self.largest_share_bytes))
+            (&self.large, length.min(self.largest_reservation_bytes))
         }
     }
 
@@ -103,10 +103,10 @@ impl MemoryBudgets {
         self.order == EventOrder::Feature && length >= self.inline_limit_bytes
     }
 
-    /// Waits until a body has its share of the memory, or else room in the spool. Pass that room to
+    /// Waits until a body has its reservation of memory, or else one in the spool. Pass the latter to
     /// [`Self::spooled`].
     pub(super) async fn reserve(&self, length: u64) -> (InputReservation, Option<Reservation>) {
-        let (budget, bytes) = self.share_of(length);
+        let (budget, bytes) = self.budget_of(length);
         if !self.may_spool(length) {
             return (InputReservation::Held(budget.take(bytes).await), None);
         }
@@ -118,20 +118,23 @@ impl MemoryBudgets {
         let file_bytes = length.max(self.spool.max_bytes / SPOOLED_BODIES);
         tokio::select! {
             biased;
-            share = &mut request => (InputReservation::Held(share), None),
-            room = self.files.take(file_bytes) => (InputReservation::Requested(request), Some(room)),
+            reservation = &mut request => (InputReservation::Held(reservation), None),
+            in_spool = self.files.take(file_bytes) => (InputReservation::Requested(request), Some(in_spool)),
         }
     }
 
     /// Returns a copy of a body in a file, or `None` if that cannot be written. The input must then wait
-    /// for the share of the body. Blocks.
-    pub(super) fn spooled(&self, body: &[u8], room: Reservation) -> Option<Bytes> {
+    /// for the reservation of the body. Blocks.
+    pub(super) fn spooled(&self, body: &[u8], in_spool: Reservation) -> Option<Bytes> {
         let result = self.spool.begin().and_then(|mut file| {
             file.write(body)?;
             file.finish()
         });
         match result {
-            Ok(bytes) => Some(Bytes::from_owner(WaitingBytes { bytes, _room: room })),
+            Ok(bytes) => Some(Bytes::from_owner(WaitingBytes {
+                bytes,
+                _reservation: in_spool,
+            })),
             Err(error) => {
                 self.unwritable
                     .call_once(|| telemetry::body_not_spooled(&error));

@@ -207,7 +207,7 @@ impl Publisher {
         self.run_input(input, shutdown).await
     }
 
-    /// Does the same with the events of a feed, for a publisher without a gate.
+    /// Does the same with the events of a feed, for a publisher without a change filter.
     ///
     /// # Errors
     /// The errors of [`Publisher::run_until`].

@@ -2,7 +2,7 @@
 //!
 //! A sender may acknowledge its own source up to an event that is confirmed. So an event that has passed
 //! others gets its answer only when each of these is durable, or has its error. The events of an
-//! independent feed have no such turn, and get their answers at once.
+//! independent feed have no such position, and get their answers at once.
 
 use std::{
     collections::BTreeMap,
@@ -27,26 +27,26 @@ pub(super) struct FeedReply {
     /// For a deletion, its counter.
     pub(super) deleted: Option<Arc<AtomicU64>>,
     /// `None` if events cannot pass each other.
-    pub(super) turn: Option<ReceiptTurn>,
+    pub(super) position: Option<ReceiptPosition>,
 }
 
 impl FeedReply {
-    /// Returns the reply for an event that has no id and no turn yet.
+    /// Returns the reply for an event that has no id and no position yet.
     pub(super) fn new(answer: ReceiptSender, is_deletion: bool, deleted: &Arc<AtomicU64>) -> Self {
         Self {
             answer,
             event_id: String::new(),
             deleted: is_deletion.then(|| Arc::clone(deleted)),
-            turn: None,
+            position: None,
         }
     }
 }
 
 /// Position of an event among the unanswered ones.
-pub(super) struct ReceiptTurn {
+pub(super) struct ReceiptPosition {
     /// Position of the event in its feed, from 0.
     pub(super) number: u64,
-    pub(super) _room: OwnedSemaphorePermit,
+    pub(super) _permit: OwnedSemaphorePermit,
 }
 
 /// Answers that wait for earlier events. Those that are left at the end of a run are never given.
@@ -55,19 +55,19 @@ pub(super) struct HeldReceipts {
     /// Number of the first event without a result.
     next: u64,
     /// Later events with a result.
-    held: BTreeMap<u64, (ReceiptTurn, ReceiptSender, Result<(), Fault>)>,
+    held: BTreeMap<u64, (ReceiptPosition, ReceiptSender, Result<(), Fault>)>,
 }
 
 impl HeldReceipts {
     /// Says that an event is durable, as soon as all earlier ones have a result.
     pub(super) fn confirm(&mut self, reply: FeedReply) {
-        match reply.turn {
-            Some(turn) => self.advance(turn, reply.answer, Ok(())),
+        match reply.position {
+            Some(position) => self.advance(position, reply.answer, Ok(())),
             None => drop(reply.answer.send(Ok(()))),
         }
     }
 
-    /// Says that an event is not published: in its turn, because a sender can skip it. With `stop`, the fault that ends
+    /// Says that an event is not published: at its position, because a sender can skip it. With `stop`, the fault that ends
     /// the run, says so at once.
     pub(super) fn refuse(
         &mut self,
@@ -85,18 +85,24 @@ impl HeldReceipts {
         let detail = format!("cannot publish the event: {}", problem.problem);
         let refusal = Err(Fault::new(kind, detail));
 
-        // The event that ends the run never takes its turn, so no later event is confirmed.
-        if let Some(turn) = reply.turn
+        // The event that ends the run never fills its position, so no later event is confirmed.
+        if let Some(position) = reply.position
             && stop.is_none()
         {
-            self.advance(turn, reply.answer, refusal);
+            self.advance(position, reply.answer, refusal);
         } else {
             let _ = reply.answer.send(refusal);
         }
     }
 
-    fn advance(&mut self, turn: ReceiptTurn, answer: ReceiptSender, result: Result<(), Fault>) {
-        self.held.insert(turn.number, (turn, answer, result));
+    fn advance(
+        &mut self,
+        position: ReceiptPosition,
+        answer: ReceiptSender,
+        result: Result<(), Fault>,
+    ) {
+        self.held
+            .insert(position.number, (position, answer, result));
         while let Some((_, answer, result)) = self.held.remove(&self.next) {
             self.next += 1;
             let _ = answer.send(result);

@@ -37,7 +37,7 @@ pub(super) struct AwaitedDelivery {
     feature_id: String,
     sent: Stopwatch,
     send_span: Span,
-    _share: Reservation,
+    _reservation: Reservation,
 }
 
 /// Reason why an event has failed after its record was sent.
@@ -120,7 +120,7 @@ impl Publisher {
             feature_id: event.envelope.feature_id,
             sent: Stopwatch::start(),
             send_span,
-            _share: event.share,
+            _reservation: event.reservation,
         };
         (record, event.stored, sent)
     }

@@ -123,7 +123,7 @@ pub(super) fn begin_metrics() {
 }
 
 /// Result of a run. `read` is the sum of `published`, `rejected` and `failed`, and of the
-/// features that a [gate](super::ChangeFilter) has held back.
+/// features that a [change filter](super::ChangeFilter) has held back.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct PublishReport {
     /// Name of the run. Use it to repeat the run.
@@ -186,7 +186,7 @@ impl PublishReport {
 
 impl PublishCounters {
     /// Counts the remaining events as failed. These were read but not finished when the run
-    /// stopped. A gate has held back `skipped` others.
+    /// stopped. A change filter has held back `skipped` others.
     pub(super) fn count_unfinished(&self, skipped: u64) {
         let report = self.report("", 0.0);
         let finished = report.rejected + report.failed + report.published + skipped;

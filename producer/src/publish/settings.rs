@@ -56,7 +56,7 @@ pub struct PublishSettings {
     /// Settings for bodies that are kept in a file because they are too large for memory. They do
     /// not count towards `in_flight_bytes`. Default: [`Spool::default`], but a body of
     /// `in_flight_bytes` or more is always kept in a file. With the [order by feature](super::EventOrder::Feature),
-    /// a body also waits there for its share of `in_flight_bytes`.
+    /// a body also waits there for its reservation of `in_flight_bytes`.
     pub spool: Spool,
     /// Maximum number of bodies that are measured and stored at the same time. Default: 16.
     pub concurrency: usize,

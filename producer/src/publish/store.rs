@@ -79,7 +79,7 @@ impl Publisher {
             && self.settings.zstd_level.is_some()
         {
             let envelope = event.envelope.clone();
-            // In a task, because the run does not poll this future while it waits for the gate.
+            // In a task, because the run does not poll this future while it waits for the change filter.
             let known_claim = in_task(async move { filter.known_claim(envelope).await })
                 .await
                 .map_err(|fault| event.stopped_by(fault))?;
@@ -103,7 +103,7 @@ impl Publisher {
         self.encode_and_put(event, hashed, putter).await
     }
 
-    /// Compresses a body, and stores it unless the gate says that this can wait.
+    /// Compresses a body, and stores it unless the change filter says that this can wait.
     pub(super) async fn encode_and_put(
         &self,
         mut event: Box<PreparedEvent>,

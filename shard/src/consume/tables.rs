@@ -33,7 +33,7 @@ use crate::{
     template::TopicTemplate,
 };
 
-/// Time between two looks for new topics.
+/// Time between two polls for new topics.
 const LIST_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Longest pause before a job starts again.
@@ -45,8 +45,8 @@ const STEADY_TIME: Duration = Duration::from_secs(10);
 /// Time from which a run shows that its job does not fail again and again.
 const LONG_RUN: Duration = Duration::from_secs(600);
 
-/// Time between two looks at a table that waits for a run or for its topic. They need no request.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// Time between two polls of a table that waits for a run or for its topic. They need no request.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An open job for a template.
 pub(super) struct TableJobs {
@@ -303,7 +303,7 @@ impl TableJobs {
                 {
                     break found?;
                 }
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             };
             running.caught_up().await?;
         }
@@ -371,7 +371,7 @@ impl TableJob for ConsumedTable<'_> {
         while !jobs.listed.lock().contains(table) {
             jobs.status_of(table).end_failure();
             jobs.status_of(table).is_forgotten = true;
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         jobs.status_of(table).is_forgotten = false;
     }

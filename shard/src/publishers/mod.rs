@@ -3,7 +3,7 @@
 pub(crate) mod cleaner;
 pub(crate) mod delete_limit;
 pub(crate) mod input_sameness;
+pub(crate) mod lease;
 #[cfg(feature = "gpkg")]
 pub(crate) mod lock;
-pub(crate) mod turn;
 pub(crate) mod upkeep;

@@ -26,7 +26,7 @@ use crate::{Notice, StateProgress};
 use class::{EventClass, classify};
 use doubts::InputDoubts;
 
-/// Time after which a job that is not the whole dataset looks for records of other publishers. It
+/// Time after which a job that is not the whole dataset polls for records of other publishers. It
 /// can read a pipe for years.
 const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -332,7 +332,7 @@ impl StateFilter {
     ) -> Result<Encounter, Fault> {
         inner.load(id).await?;
 
-        // A long job looks for the records of other publishers, which outdate what it knows.
+        // A long job polls for the records of other publishers, which outdate what it knows.
         let is_old =
             !self.kind.is_whole() && inner.since_catch_up.elapsed() > inner.catch_up_interval;
         if is_old && inner.knows_whole_state {

@@ -83,7 +83,7 @@ impl TableRounds {
         }
         if self.hold.is_none() && (view.records.sent > 0 || lacks_state) {
             let publisher = self.take_publisher(view).await?;
-            let _permit = self.share.permits(view.list.count()).acquire_owned().await;
+            let _permit = self.shared.permits(view.list.count()).acquire_owned().await;
             if let Err(fault) = confirm(&self.topic.upkeep(), &publisher.filter, lacks_state).await
             {
                 if fault.kind == FaultKind::Mismatch {

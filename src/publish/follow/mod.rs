@@ -4,9 +4,9 @@
 //! other marks, and publishes those that differ from the state. Without a [`TableView`], all rows are compared with
 //! the state. So forgetting the view repairs whatever has happened.
 //!
-//! `open` has the refusals, this file the turn and the failures, and `round` the steps of a round. Those are in
+//! `open` has the refusals, this file the lease and the failures, and `round` the steps of a round. Those are in
 //! `comparison`, `publisher`, `rows` and `gone`. `hold` has the deletions that wait. `tables` supervises one or several of
-//! these jobs, and `share` has what they have in common.
+//! these jobs, and `shared` has what they have in common.
 
 mod comparison;
 mod gone;
@@ -16,7 +16,7 @@ mod pace;
 mod publisher;
 mod round;
 mod rows;
-mod share;
+mod shared;
 mod status;
 mod tables;
 mod view;
@@ -30,22 +30,22 @@ use std::{
 use futures_util::future::Shared;
 use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, telemetry::metrics};
 use geoclaim_producer::plumbing::{FollowSetback, FollowedTable};
-use geoclaim_shard::plumbing::{Shutdown, Turn, pause_after_failures};
+use geoclaim_shard::plumbing::{PublishLease, Shutdown, pause_after_failures};
 use tokio::sync::Mutex;
 
 use super::{PublishJob, topic::OpenTopic};
 use crate::Notice;
 use hold::DeletionHold;
 use pace::{RepeatPause, ScanBudget};
-use share::FollowerShare;
+use shared::SharedResources;
 pub use status::Followed;
 use status::FollowerStatus;
 pub use tables::TableFollower;
 use view::TableView;
 
-/// Pause between two attempts to get the turn. A second follower can wait for months, and each attempt takes
+/// Pause between two attempts to get the lease. A second follower can wait for months, and each attempt takes
 /// four requests to the store.
-const TURN_PAUSE: Duration = Duration::from_secs(5);
+const LEASE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Time for which a shutdown waits for the round that it meets. Dropping that is as safe as a kill.
 const LAST_ROUND: Duration = Duration::from_secs(10);
@@ -53,15 +53,15 @@ const LAST_ROUND: Duration = Duration::from_secs(10);
 /// Longest pause after a failure.
 const LONGEST_FAILURE_PAUSE: Duration = Duration::from_secs(10);
 
-/// Number of failures in a row after which a follower offers its turn. Another one may reach what it does not.
-const FAILURES_PER_TURN: u32 = 10;
+/// Number of failures in a row after which a follower offers its lease. Another one may reach what it does not.
+const FAILURES_PER_LEASE: u32 = 10;
 
 /// Keeps one topic equal to its table.
 struct TableRounds {
     /// The options. Its input has become `table`.
     job: PublishJob,
     table: Arc<FollowedTable>,
-    share: Arc<FollowerShare>,
+    shared: Arc<SharedResources>,
     topic: OpenTopic,
     /// Id of the topic when it was opened.
     topic_id: String,
@@ -89,7 +89,7 @@ struct TableRounds {
     status: FollowerStatus,
     /// Number of failures since the last round.
     failures: u32,
-    /// Whether it has offered its turn for these failures.
+    /// Whether it has offered its lease for these failures.
     has_given_up: bool,
     /// Whether it has published a batch, or has waited for another follower. No failure of a round then ends it.
     has_started: bool,
@@ -103,16 +103,16 @@ impl TableRounds {
         let topic_writer = self.topic.topic_writer.clone();
         tokio::select! {
             refusal = topic_writer.replaced() => Err(refusal),
-            ended = self.take_turns(shutdown) => ended,
+            ended = self.lead_with_lease(shutdown) => ended,
         }
     }
 
-    async fn take_turns(&mut self, shutdown: Shared<Shutdown>) -> Result<(), Fault> {
+    async fn lead_with_lease(&mut self, shutdown: Shared<Shutdown>) -> Result<(), Fault> {
         loop {
-            let turn = tokio::select! {
+            let lease = tokio::select! {
                 biased;
                 () = shutdown.clone() => return Ok(()),
-                turn = self.wait_for_turn() => turn,
+                lease = self.wait_for_lease() => lease,
             };
             let round_lock = Arc::clone(&self.round_lock);
             let stopping = async {
@@ -125,7 +125,7 @@ impl TableRounds {
                     fault = Box::pin(self.lead()) => Err(fault),
                 }
             };
-            let Err(fault) = async { turn?.during(leading).await }.await else {
+            let Err(fault) = async { lease?.during(leading).await }.await else {
                 return Ok(());
             };
             tokio::select! {
@@ -136,22 +136,22 @@ impl TableRounds {
         }
     }
 
-    async fn wait_for_turn(&mut self) -> Result<Turn, Fault> {
+    async fn wait_for_lease(&mut self) -> Result<PublishLease, Fault> {
         let mut notice = Some(Notice::WaitingForPublisher);
         loop {
-            match Turn::try_to_take(&self.job.connection, &self.topic.store).await? {
-                Some(Turn::Free) => {
+            match PublishLease::try_to_take(&self.job.connection, &self.topic.store).await? {
+                Some(PublishLease::Free) => {
                     return Err(Fault::configuration(
                         "cannot follow a table without a lease: two followers could undo each other's changes; hint: allow the folders leases/ and clock/ of the store",
                     ));
                 }
-                Some(turn) => {
+                Some(lease) => {
                     self.status.followed.complete = false;
-                    // Followers that fail in turns must not look healthy.
+                    // Followers that fail one after the other must not look healthy.
                     if !self.has_given_up {
                         self.status.reset_age();
                     }
-                    return Ok(turn);
+                    return Ok(lease);
                 }
                 // The rounds are the duty of the other one.
                 None => self.status.followed.complete = true,
@@ -160,18 +160,18 @@ impl TableRounds {
             if let Some(notice) = notice.take() {
                 self.topic.notices.give(notice);
             }
-            tokio::time::sleep(TURN_PAUSE).await;
+            tokio::time::sleep(LEASE_PAUSE).await;
         }
     }
 
-    /// Runs rounds while it has the turn. Returns the failure with which it gives that up.
+    /// Runs rounds while it has the lease. Returns the failure with which it gives that up.
     async fn lead(&mut self) -> Fault {
         loop {
             let Err(setback) = self.run_rounds().await;
             let Some(fault) = self.failure_of(setback).await else {
                 continue;
             };
-            if (self.failures + 1).is_multiple_of(FAILURES_PER_TURN) {
+            if (self.failures + 1).is_multiple_of(FAILURES_PER_LEASE) {
                 self.has_given_up = true;
                 return fault;
             }
@@ -218,7 +218,7 @@ impl TableRounds {
         self.status.followed.complete = false;
         let is_replaced = fault.settings().contains(&Setting::Writer);
         let is_first_error = !self.has_started && fault.kind != FaultKind::Unavailable;
-        if is_replaced || is_first_error || self.share.session.is_refused() {
+        if is_replaced || is_first_error || self.shared.session.is_refused() {
             return Err(fault);
         }
 

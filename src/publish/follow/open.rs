@@ -13,7 +13,7 @@ use geoclaim_shard::{
 };
 
 use super::{
-    FollowerShare, FollowerStatus, RepeatPause, TableRounds,
+    FollowerStatus, RepeatPause, SharedResources, TableRounds,
     tables::{TableFollower, TableStart},
 };
 use crate::{
@@ -49,12 +49,12 @@ impl PublishJob {
             };
             let table =
                 FollowedTable::of(sources.into_iter().flatten(), self.settings.id_rule.clone())?;
-            let share = FollowerShare::new(&self, Arc::clone(&table.session), 1, interval);
+            let shared = SharedResources::new(&self, Arc::clone(&table.session), 1, interval);
             let connection = self.connection.clone();
-            let rounds = TableRounds::open(self, table, Arc::clone(&share)).await?;
+            let rounds = TableRounds::open(self, table, Arc::clone(&shared)).await?;
             Ok(TableFollower {
                 connection,
-                share,
+                shared,
                 tables: vec![TableStart::Open(rounds)],
             })
         })
@@ -119,7 +119,7 @@ impl TableRounds {
     pub(super) async fn open(
         job: PublishJob,
         table: FollowedTable,
-        share: Arc<FollowerShare>,
+        shared: Arc<SharedResources>,
     ) -> Result<Box<Self>, Fault> {
         let table = Arc::new(table);
         // A follower that must wait would find a wrong table only when it takes over. The rounds deal with
@@ -138,7 +138,7 @@ impl TableRounds {
             comparison_cause: "the job has started",
             comparison_pause: RepeatPause::new(),
             state_pause: RepeatPause::new(),
-            budget: share.budget(false),
+            budget: shared.budget(false),
             is_small: false,
             row_count: 0,
             since_check: Stopwatch::start(),
@@ -146,7 +146,7 @@ impl TableRounds {
             hold: None,
             job,
             table,
-            share,
+            shared,
             topic,
             failures: 0,
             has_given_up: false,

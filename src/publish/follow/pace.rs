@@ -32,7 +32,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(120);
 /// Keeps the rounds within a tenth of a core of the database, while an edit after a quiet time never waits.
 ///
 /// Several budgets divide that tenth by their *weights*. A table weighs the square root of the work of its round, which
-/// gives the shortest mean delay. So a large table is scanned less often than a small one, and cannot use up its share.
+/// gives the shortest mean delay. So a large table is scanned less often than a small one, and cannot use up its budget.
 pub(super) struct ScanBudget {
     /// Time that had to pass for the work so far, when `since` started.
     debt: Duration,
@@ -67,9 +67,9 @@ impl ScanBudget {
         self.weights.fetch_sub(self.weight, Ordering::Relaxed);
         self.weight = weight;
 
-        let share = weight as f64 / (weight + others) as f64;
-        self.debt =
-            self.debt.saturating_sub(self.since.elapsed()) + (work * TIME_PER_WORK).div_f64(share);
+        let fraction = weight as f64 / (weight + others) as f64;
+        self.debt = self.debt.saturating_sub(self.since.elapsed())
+            + (work * TIME_PER_WORK).div_f64(fraction);
         self.since = Stopwatch::start();
     }
 

@@ -54,7 +54,7 @@ impl TableRounds {
             return Ok(publisher);
         }
 
-        let _permit = self.share.permits(view.list.count()).acquire_owned().await;
+        let _permit = self.shared.permits(view.list.count()).acquire_owned().await;
         let started = Stopwatch::start();
         let store = &self.topic.store;
         let state = CurrentState::find(&self.job.connection, store).await?;

@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 
 use super::{
     TableRounds,
-    share::CHECK_INTERVAL,
+    shared::CHECK_INTERVAL,
     view::{FOREIGN_RECORDS, ROUTINE, TableView},
 };
 use crate::publish::upkeep::keep_regularly;
@@ -26,18 +26,18 @@ const LOCK_PAUSE: Duration = Duration::from_millis(200);
 impl TableRounds {
     /// Runs rounds until one has a setback. The first one compares the whole table if there is no view.
     pub(super) async fn run_rounds(&mut self) -> Result<Infallible, FollowSetback> {
-        let share = Arc::clone(&self.share);
-        let mut commits = share.commits.subscribe();
+        let shared = Arc::clone(&self.shared);
+        let mut commits = shared.commits.subscribe();
         Box::pin(self.round_without_lock()).await?;
 
         // Only now, because a comparison writes its own snapshot.
         let upkeep = self.topic.upkeep();
-        let permits = share.permits(self.row_count);
+        let permits = shared.permits(self.row_count);
         let rounds = async {
             loop {
                 let pause = self.budget.lock().pause();
-                if share.tables == 1 {
-                    tokio::time::sleep(share.interval.max(pause)).await;
+                if shared.tables == 1 {
+                    tokio::time::sleep(shared.interval.max(pause)).await;
                 } else {
                     tokio::time::sleep(pause).await;
                     let _ = tokio::time::timeout(self.until_check(), commits.changed()).await;
@@ -55,10 +55,10 @@ impl TableRounds {
     fn until_check(&self) -> Duration {
         let interval = match self.hold {
             Some(_) => CHECK_INTERVAL,
-            None => self.share.check_interval(),
+            None => self.shared.check_interval(),
         };
         interval
-            .max(self.share.interval)
+            .max(self.shared.interval)
             .saturating_sub(self.since_check.elapsed())
     }
 
@@ -104,15 +104,15 @@ impl TableRounds {
             view.existing = view.list.count();
         }
         let is_check_due = self.until_check().is_zero();
-        let may_probe = self.share.tables > 1 && !is_check_due;
+        let may_probe = self.shared.tables > 1 && !is_check_due;
         let updating = blocking(move || Ok((view.list.update(may_probe), view)));
         let (listing, mut view) = updating.await?;
         self.row_count = view.list.count();
         let listing = listing?;
-        let is_small = self.share.tables > 1 && view.list.is_small();
+        let is_small = self.shared.tables > 1 && view.list.is_small();
         if self.is_small != is_small {
             self.is_small = is_small;
-            self.budget = self.share.budget(is_small);
+            self.budget = self.shared.budget(is_small);
         }
         self.budget.lock().spend(&listing);
 

@@ -37,10 +37,10 @@ impl TableRounds {
         // First, because reading the state needs a permit too.
         self.prepare_publisher(view).await?;
         let mut batch = view.list.next_batch();
-        let mut budgets = Arc::clone(&self.share.room);
+        let mut budgets = Arc::clone(&self.shared.memory);
         let mut _permit = None;
         if batch.keys.len() >= LONG_BATCH {
-            _permit = Some(self.share.permits(view.list.count()).acquire_owned().await);
+            _permit = Some(self.shared.permits(view.list.count()).acquire_owned().await);
             budgets = MemoryBudgets::new(&self.job.settings, self.job.order);
         }
         // A local directory must not be cleaned while new envelopes can refer to any body.

@@ -24,7 +24,7 @@ use geoclaim_shard::{
 };
 
 use super::{
-    Followed, FollowerShare, FollowerStatus, LONGEST_FAILURE_PAUSE, RepeatPause, TableRounds,
+    Followed, FollowerStatus, LONGEST_FAILURE_PAUSE, RepeatPause, SharedResources, TableRounds,
 };
 use crate::{
     JobFuture,
@@ -36,7 +36,7 @@ use crate::{
 #[must_use = "a job does nothing until `run_until` is called"]
 pub struct TableFollower {
     pub(super) connection: Connection,
-    pub(super) share: Arc<FollowerShare>,
+    pub(super) shared: Arc<SharedResources>,
     pub(super) tables: Vec<TableStart>,
 }
 
@@ -51,7 +51,7 @@ pub(super) enum TableStart {
 /// One table of a follower, across its runs.
 struct SupervisedTable {
     start: TableStart,
-    share: Arc<FollowerShare>,
+    shared: Arc<SharedResources>,
     shutdown: Shared<Shutdown>,
     status: FollowerStatus,
     failures: u32,
@@ -89,7 +89,7 @@ impl PublishTablesJob {
 
             Ok(TableFollower {
                 connection,
-                share: FollowerShare::new(job, session, tables, interval),
+                shared: SharedResources::new(job, session, tables, interval),
                 tables: plans
                     .into_iter()
                     .map(Box::new)
@@ -120,10 +120,10 @@ impl TableFollower {
             let tables = self
                 .tables
                 .into_iter()
-                .map(|start| start.follow(&self.share, &shutdown));
+                .map(|start| start.follow(&self.shared, &shutdown));
             tokio::select! {
                 tables = try_join_all(tables) => Ok(Followed::of_tables(tables?)),
-                never = self.share.watch_commits(), if self.share.tables > 1 => match never {},
+                never = self.shared.watch_commits(), if self.shared.tables > 1 => match never {},
             }
         })
     }
@@ -133,7 +133,7 @@ impl TableStart {
     /// Follows the table until the shutdown. Returns its result, and its name if it is one of several.
     fn follow(
         self,
-        share: &Arc<FollowerShare>,
+        shared: &Arc<SharedResources>,
         shutdown: &Shared<Shutdown>,
     ) -> JobFuture<(Option<String>, Followed)> {
         let (job, name) = match &self {
@@ -145,7 +145,7 @@ impl TableStart {
         let mut table = SupervisedTable {
             status: FollowerStatus::new(topic),
             start: self,
-            share: Arc::clone(share),
+            shared: Arc::clone(shared),
             shutdown: shutdown.clone(),
             failures: 0,
             refusals: 0,
@@ -176,7 +176,7 @@ impl TableJob for SupervisedTable {
             TableStart::Planned(plan) => &mut tokio::select! {
                 biased;
                 () = self.shutdown.clone() => return Ok(()),
-                opened = open_planned(plan, &self.share) => opened?,
+                opened = open_planned(plan, &self.shared) => opened?,
             },
         };
         rounds.has_given_up = self.failures > 0;
@@ -189,11 +189,11 @@ impl TableJob for SupervisedTable {
     async fn fail(&mut self, fault: &Fault, run_time: Duration) -> Option<u32> {
         self.status.followed.complete = false;
         self.refusals = usize::from(fault.kind != FaultKind::Unavailable);
-        let share = &self.share;
-        let others = share
+        let shared = &self.shared;
+        let others = shared
             .refused_tables
             .fetch_add(self.refusals, Ordering::Relaxed);
-        if others + self.refusals == share.tables || share.session.is_refused() {
+        if others + self.refusals == shared.tables || shared.session.is_refused() {
             return None;
         }
 
@@ -208,7 +208,7 @@ impl TableJob for SupervisedTable {
 
     async fn prepare_restart(&mut self) {
         self.repetition.wait().await;
-        self.share
+        self.shared
             .refused_tables
             .fetch_sub(self.refusals, Ordering::Relaxed);
     }
@@ -217,18 +217,18 @@ impl TableJob for SupervisedTable {
 /// Finds the table of a plan, and opens its topic.
 async fn open_planned(
     plan: &TablePlan,
-    share: &Arc<FollowerShare>,
+    shared: &Arc<SharedResources>,
 ) -> Result<Box<TableRounds>, Fault> {
-    let _permit = share.permits(0).acquire_owned().await;
+    let _permit = shared.permits(0).acquire_owned().await;
     let mut job = plan.job.without_own_input();
     job.check_followable()?;
     let input = plan.input.clone();
     let id_rule = job.settings.id_rule.clone();
-    let session = Arc::clone(&share.session);
+    let session = Arc::clone(&shared.session);
     let finding = blocking(move || FollowedTable::find(&input, &session, id_rule));
     let table = finding.await.map_err(about_tables)?;
     job.table_name = Some(table.qualified_name().to_owned());
-    Box::pin(TableRounds::open(job, table, Arc::clone(share))).await
+    Box::pin(TableRounds::open(job, table, Arc::clone(shared))).await
 }
 
 impl fmt::Debug for TableFollower {

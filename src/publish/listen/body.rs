@@ -1,10 +1,10 @@
 //! Receives the body of a request, into memory or into the spool.
 //!
-//! No caller waits here for room that another one holds, so a slow one cannot starve the others. A small body is
-//! received into memory while its share has room. Each other body goes into a file, and takes room only for the bytes
+//! No caller waits here for a reservation that another one holds, so a slow one cannot starve the others. A small body is
+//! received into memory while that budget lasts. Each other body goes into a file, and reserves space only for the bytes
 //! that have come. It waits for memory in the feed, when it is whole.
 //!
-//! A compressed body is received in the same way, and then decoded twice: to learn its length, and into room of that
+//! A compressed body is received in the same way, and then decoded twice: to learn its length, and into a reservation of that
 //! length. So one that exceeds the limit takes neither memory nor the spool.
 
 use std::io::{self, Read as _};
@@ -21,7 +21,7 @@ use hyper::{
 
 use super::refusal::RequestRefusal;
 
-/// Room that a file takes from the spool at a time, in bytes.
+/// Space that a file reserves in the spool at a time, in bytes.
 const FILE_STEP_BYTES: u64 = 256 << 10;
 
 /// The `Content-Encoding` of a body.
@@ -31,7 +31,7 @@ pub(super) enum BodyEncoding {
     Gzip,
 }
 
-/// Room for the bodies of all open requests.
+/// Budgets for the bodies of all open requests.
 #[derive(Clone)]
 pub(super) struct BodyReceiver {
     memory: Budget,
@@ -44,15 +44,18 @@ pub(super) struct BodyReceiver {
     max_bytes: u64,
 }
 
-/// Whole body of a request. It keeps its room while the feed has it, also if its caller has left.
+/// Whole body of a request. It keeps its reservation while the feed has it, also if its caller has left.
 struct ReceivedBody {
     bytes: Bytes,
-    _room: Vec<Reservation>,
+    _reservations: Vec<Reservation>,
 }
 
 impl ReceivedBody {
-    fn holding(bytes: Bytes, room: Vec<Reservation>) -> Bytes {
-        Bytes::from_owner(Self { bytes, _room: room })
+    fn holding(bytes: Bytes, reserved: Vec<Reservation>) -> Bytes {
+        Bytes::from_owner(Self {
+            bytes,
+            _reservations: reserved,
+        })
     }
 }
 
@@ -89,18 +92,18 @@ impl BodyReceiver {
         body: &mut Incoming,
         encoding: BodyEncoding,
     ) -> Result<FeedContent, RequestRefusal> {
-        let (compressed, share) = match (encoding, self.receive_as_sent(body).await?) {
+        let (compressed, reservation) = match (encoding, self.receive_as_sent(body).await?) {
             (BodyEncoding::Gzip, FeedContent::Body(bytes)) => (bytes, None),
             (BodyEncoding::Gzip, FeedContent::Spooled(bytes)) => {
-                let share = self.decoding.take(bytes.len() as u64).await;
-                (bytes, Some(share))
+                let reservation = self.decoding.take(bytes.len() as u64).await;
+                (bytes, Some(reservation))
             }
             (_, content) => return Ok(content),
         };
 
         let receiver = self.clone();
         on_disk(move || {
-            let _share = share;
+            let _reservation = reservation;
             Ok(receiver.decode(&compressed))
         })
         .await?
@@ -118,15 +121,15 @@ impl BodyReceiver {
         check_length(length, self.max_bytes)?;
 
         if length <= self.small_bytes
-            && let Some(share) = self.memory.try_take(length)
+            && let Some(reservation) = self.memory.try_take(length)
         {
             let mut text = Vec::with_capacity(length as usize);
             decoder().read_to_end(&mut text).map_err(damaged)?;
-            let bytes = ReceivedBody::holding(text.into(), vec![share]);
+            let bytes = ReceivedBody::holding(text.into(), vec![reservation]);
             return Ok(FeedContent::Body(bytes));
         }
 
-        let room = self.room_in_spool(length.max(FILE_STEP_BYTES))?;
+        let reserved = self.reserve_in_spool(length.max(FILE_STEP_BYTES))?;
         let spooled = self.spool.begin().and_then(|mut file| {
             io::copy(&mut decoder(), &mut file)?;
             file.finish()
@@ -134,12 +137,12 @@ impl BodyReceiver {
         let bytes = spooled.map_err(|error| RequestRefusal::unavailable(error.to_string()))?;
         Ok(FeedContent::Spooled(ReceivedBody::holding(
             bytes,
-            vec![room],
+            vec![reserved],
         )))
     }
 
-    /// Does not wait, because bodies that waited with a part of the room could all wait for each other.
-    fn room_in_spool(&self, bytes: u64) -> Result<Reservation, RequestRefusal> {
+    /// Does not wait, because bodies that waited with a part of their reservations could all wait for each other.
+    fn reserve_in_spool(&self, bytes: u64) -> Result<Reservation, RequestRefusal> {
         self.files.try_take(bytes).ok_or_else(|| {
             RequestRefusal::unavailable(
                 "cannot receive the body: the spool is full; hint: repeat the request",
@@ -147,7 +150,7 @@ impl BodyReceiver {
         })
     }
 
-    /// Receives a whole body: into memory if it is small and there is room, and otherwise into a file.
+    /// Receives a whole body: into memory if it is small and fits the budget, and otherwise into a file.
     async fn receive_as_sent(&self, body: &mut Incoming) -> Result<FeedContent, RequestRefusal> {
         let declared = body.size_hint().exact();
         let mut body = LimitedBody {
@@ -160,13 +163,16 @@ impl BodyReceiver {
         let expected = declared.unwrap_or(self.small_bytes);
         let mut start = Vec::new();
         if expected <= self.small_bytes
-            && let Some(share) = self.memory.try_take(expected)
+            && let Some(reservation) = self.memory.try_take(expected)
         {
-            // A body of undeclared length can outgrow its share, and then continues in a file.
+            // A body of undeclared length can outgrow its reservation, and then continues in a file.
             while body.length <= expected {
                 let Some(piece) = body.next_piece().await? else {
                     let bytes = start.into_boxed_slice().into();
-                    return Ok(FeedContent::Body(ReceivedBody::holding(bytes, vec![share])));
+                    return Ok(FeedContent::Body(ReceivedBody::holding(
+                        bytes,
+                        vec![reservation],
+                    )));
                 };
                 start.extend_from_slice(&piece);
             }
@@ -183,18 +189,18 @@ impl BodyReceiver {
     ) -> Result<FeedContent, RequestRefusal> {
         let spool = self.spool.clone();
         let mut file = on_disk(move || spool.begin()).await?;
-        let mut room = Vec::new();
+        let mut reserved = Vec::new();
         let mut next_piece = Some(start);
         while let Some(piece) = next_piece {
-            while (room.len() as u64) < body.length.div_ceil(FILE_STEP_BYTES) {
-                room.push(self.room_in_spool(FILE_STEP_BYTES)?);
+            while (reserved.len() as u64) < body.length.div_ceil(FILE_STEP_BYTES) {
+                reserved.push(self.reserve_in_spool(FILE_STEP_BYTES)?);
             }
             file = on_disk(move || file.write(&piece).map(|()| file)).await?;
             next_piece = body.next_piece().await?;
         }
 
         let bytes = on_disk(|| file.finish()).await?;
-        Ok(FeedContent::Spooled(ReceivedBody::holding(bytes, room)))
+        Ok(FeedContent::Spooled(ReceivedBody::holding(bytes, reserved)))
     }
 }
 

@@ -5,7 +5,7 @@ use tokio::runtime::Handle;
 
 use super::{log::RefusalLog, refusal::RequestRefusal, request::RequestedEvent};
 
-/// Event that waits for room in the feed. If it is dropped, it never enters, and is reported as failed.
+/// Event that waits for a place in the queue of the feed. If it is dropped, it never enters, and is reported as failed.
 pub(super) struct UnqueuedEvent<'a> {
     pub(super) log: &'a RefusalLog,
     /// `None` after the wait.

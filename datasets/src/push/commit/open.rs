@@ -1,7 +1,7 @@
 //! First requests of a push: checks the store, reserves the folder, and takes the turn.
 
 use geoclaim_common::{Fault, FaultKind, Setting, retention::states, store};
-use geoclaim_shard::plumbing::{NoticeList, Turn, WriterFile, is_dataset};
+use geoclaim_shard::plumbing::{NoticeList, PublishLease, WriterFile, is_dataset};
 
 use crate::{push::PushJob, release::ReleaseFiles};
 
@@ -38,7 +38,7 @@ impl PushJob {
         &self,
         files: &ReleaseFiles,
         notices: &NoticeList,
-    ) -> Result<Turn, Fault> {
+    ) -> Result<PublishLease, Fault> {
         let store = &files.0.store;
         let url = self.connection.store_url();
         let topic = self.connection.topic_name();
@@ -55,17 +55,17 @@ impl PushJob {
         let folder = folder?;
 
         if folder == DatasetFolder::Released {
-            return Turn::of_dataset(url, store, Some(topic), notices).await;
+            return PublishLease::of_dataset(url, store, Some(topic), notices).await;
         }
         if folder == DatasetFolder::Missing {
             files.reserve().await?;
         }
 
         // A sweep that began before does not know this dataset, and could delete one of its bodies.
-        let sweep_turn = Turn::of_dataset(url, store, None, notices).await?;
+        let sweep_turn = PublishLease::of_dataset(url, store, None, notices).await?;
         let (ended, turn) = tokio::join!(
             sweep_turn.during(async { Ok(()) }),
-            Turn::of_dataset(url, store, Some(topic), notices)
+            PublishLease::of_dataset(url, store, Some(topic), notices)
         );
         ended.and(turn)
     }

@@ -96,16 +96,16 @@ impl TopicRun {
         }
 
         // The records begin their patches in order: each when the one before has dropped its sender.
-        let mut turn = oneshot::channel::<()>().1;
+        let mut last_done = oneshot::channel::<()>().1;
         let mut conversions = stream::iter(interpreted)
             .map(move |(record, meaning)| {
-                let (own_turn, next) = oneshot::channel();
-                let previous_turn = std::mem::replace(&mut turn, next);
+                let (done, next) = oneshot::channel();
+                let previous_done = std::mem::replace(&mut last_done, next);
                 async move {
                     let converted = self.events(record, meaning).await;
-                    let _ = previous_turn.await;
+                    let _ = previous_done.await;
                     let patched = self.with_patches(converted);
-                    drop(own_turn);
+                    drop(done);
                     patched.await
                 }
             })

@@ -81,7 +81,7 @@ pub(super) struct PatchDraft {
     /// Last own body of the feature when the draft was begun.
     last: Option<ClaimCheck>,
     work: BoxFuture<'static, Result<MadePatch, JoinError>>,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Maker of the patches of a publisher.
@@ -91,12 +91,12 @@ pub(super) struct Patcher {
     spool: Spool,
     body_bytes: u64,
     /// Its own budget: an event that waited here for the budget of the bodies, of which it holds a
-    /// share, could wait forever.
+    /// reservation, could wait forever.
     memory: Budget,
     bases: Option<Arc<dyn PatchBases>>,
     last: Mutex<LastBodies>,
     /// Allows one draft at a time. Further events in flight overlap each other without one.
-    draft_turn: Arc<Semaphore>,
+    draft_permits: Arc<Semaphore>,
     /// Keeps a store that hangs from delaying each event.
     pause: PatchPause,
     pub(super) counters: PatchCounters,
@@ -116,7 +116,7 @@ impl Patcher {
             memory: Budget::new(settings.in_flight_bytes),
             bases,
             last: Mutex::default(),
-            draft_turn: Arc::new(Semaphore::new(1)),
+            draft_permits: Arc::new(Semaphore::new(1)),
             pause: PatchPause::default(),
             counters: PatchCounters::default(),
         }
@@ -124,12 +124,12 @@ impl Patcher {
 
     /// Begins to make the patch of an event whose body is not stored yet.
     pub(super) fn draft(self: &Arc<Self>, event: &Envelope, body: &Body) -> Option<PatchDraft> {
-        let turn = Arc::clone(&self.draft_turn).try_acquire_owned().ok()?;
+        let permit = Arc::clone(&self.draft_permits).try_acquire_owned().ok()?;
         let last = self.last.lock().get(&event.feature_id);
         Some(PatchDraft {
             last,
             work: spawned(Arc::clone(self).make(event.clone(), body.clone(), last)),
-            _turn: turn,
+            _permit: permit,
         })
     }
 
@@ -209,7 +209,7 @@ impl Patcher {
         }
     }
 
-    /// Notes that the gate has held back an event, whose body is therefore no base.
+    /// Notes that the change filter has held back an event, whose body is therefore no base.
     pub(super) fn skipped(&self, event: &Envelope) {
         let mut last = self.last.lock();
         if last.get(&event.feature_id).map(Content::Claim).as_ref() == Some(&event.content) {
@@ -278,12 +278,12 @@ impl Patcher {
             (BodyDestination::Memory, with_base)
         };
 
-        let share = self.memory.take(cost).await;
+        let reservation = self.memory.take(cost).await;
         let base = fetch(&self.store, base, destination)
             .await?
             .ok_or(NoPatch::Needless)?;
         let bytes = blocking(move || {
-            let _share = share;
+            let _reservation = reservation;
             let limit = usize::try_from(limit).unwrap_or(usize::MAX);
             encode::encode(base.bytes(), body.bytes(), limit)
                 .map_err(|error| Fault::unavailable(format!("cannot compress the patch: {error}")))

@@ -32,8 +32,8 @@ const REPLACED: &str = "SELECT FROM pg_locks LEFT JOIN pg_class ON pg_class.oid 
 /// Number of times that a transaction for several tables begins, while another session replaces them.
 const ATTEMPTS: usize = 10;
 
-/// Time between two looks at the traffic of a connection.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two polls of the traffic of a connection.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A read-only transaction, with the runtime of its connection. Another one can follow it there.
 pub(super) struct OpenTransaction {
@@ -41,7 +41,7 @@ pub(super) struct OpenTransaction {
     runtime: DedicatedRuntime,
     traffic: ConnectionTraffic,
     /// Time without traffic after which a step fails.
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
     is_abandoned: AtomicBool,
 }
 
@@ -86,7 +86,7 @@ impl Drop for DedicatedRuntime {
 }
 
 impl OpenTransaction {
-    fn begin(database: &Database, patience: Option<Duration>) -> Result<Self, Fault> {
+    fn begin(database: &Database, timeout: Option<Duration>) -> Result<Self, Fault> {
         let runtime = DedicatedRuntime::new()?;
         let (database, traffic) = database.with_traffic();
         // Connecting has its own time limits, for each of several servers.
@@ -95,17 +95,17 @@ impl OpenTransaction {
             client: runtime.run(beginning)?,
             runtime,
             traffic,
-            patience,
+            timeout,
             is_abandoned: AtomicBool::new(false),
         })
     }
 
-    /// Connects, for [`Self::begin_locked`]. With `patience`, a step fails if the server is silent for so long.
+    /// Connects, for [`Self::begin_locked`]. With a `timeout`, a step fails if the server is silent for so long.
     pub(super) fn connect(
         database: &Database,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<Arc<Self>, Fault> {
-        let transaction = Self::begin(database, patience)?;
+        let transaction = Self::begin(database, timeout)?;
         transaction.end()?;
         Ok(Arc::new(transaction))
     }
@@ -157,44 +157,44 @@ impl OpenTransaction {
         &self,
         work: impl AsyncFnOnce(&Client) -> Result<T, Fault> + Send,
     ) -> Result<T, Fault> {
-        self.run_within(self.patience, work)
+        self.run_within(self.timeout, work)
     }
 
-    /// Runs a step with another patience than that of the connection.
+    /// Runs a step with another timeout than that of the connection.
     pub(super) fn run_within<T: Send>(
         &self,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
         work: impl AsyncFnOnce(&Client) -> Result<T, Fault> + Send,
     ) -> Result<T, Fault> {
         self.runtime
-            .run(async || watch(work(&self.client), &self.traffic, patience).await)
+            .run(async || watch(work(&self.client), &self.traffic, timeout).await)
     }
 }
 
-/// Runs `work`, unless its connection has no traffic for the time of `patience`. A large row on a slow line can take
+/// Runs `work`, unless its connection has no traffic for the `timeout`. A large row on a slow line can take
 /// any time.
 async fn watch<T>(
     work: impl Future<Output = Result<T, Fault>>,
     traffic: &ConnectionTraffic,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 ) -> Result<T, Fault> {
-    let Some(patience) = patience else {
+    let Some(timeout) = timeout else {
         return work.await;
     };
     let mut work = pin!(work);
     let mut silence = Duration::ZERO;
-    while silence < patience {
-        if let Ok(result) = tokio::time::timeout(LOOK_INTERVAL, &mut work).await {
+    while silence < timeout {
+        if let Ok(result) = tokio::time::timeout(POLL_INTERVAL, &mut work).await {
             return result;
         }
-        silence += LOOK_INTERVAL;
+        silence += POLL_INTERVAL;
         if traffic.take() {
             silence = Duration::ZERO;
         }
     }
     Err(Fault::unavailable(format!(
         "the database has sent nothing for {} s; hint: check the server and the network",
-        patience.as_secs()
+        timeout.as_secs()
     )))
 }
 

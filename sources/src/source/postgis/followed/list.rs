@@ -123,8 +123,8 @@ impl RowList {
                 .in_transaction(connection, |transaction, layout| {
                     let is_small = layout.pages < SMALL_PAGES;
                     self.small_work = is_small.then(|| WORK_PER_PAGE * layout.pages as u32);
-                    let patience = SILENCE + TIME_PER_PAGE * layout.pages as u32;
-                    Ok(transaction.run_within(Some(patience), async |client| {
+                    let timeout = SILENCE + TIME_PER_PAGE * layout.pages as u32;
+                    Ok(transaction.run_within(Some(timeout), async |client| {
                         self.ranges.update(client, &self.described, layout).await
                     })?)
                 })?;

@@ -26,7 +26,7 @@ const REFUSAL_TIME: Duration = Duration::from_secs(300);
 pub(super) struct ReaderPool {
     pub(super) database: Arc<Database>,
     state: Mutex<ReaderPoolState>,
-    has_room: Condvar,
+    has_capacity: Condvar,
 }
 
 #[derive(Default)]
@@ -58,7 +58,7 @@ impl ReaderPool {
         Self {
             database: Arc::clone(database),
             state: Mutex::default(),
-            has_room: Condvar::new(),
+            has_capacity: Condvar::new(),
         }
     }
 
@@ -68,7 +68,7 @@ impl ReaderPool {
         check: impl Fn(&OpenTransaction) -> Result<T, Fault>,
     ) -> Result<(TakenReader<'_>, T), Fault> {
         let mut state = self.state.lock();
-        self.has_room
+        self.has_capacity
             .wait_while(&mut state, |state| state.taken == CONNECTIONS);
         state.taken += 1;
         let slot = ReaderSlot {
@@ -150,6 +150,6 @@ impl Deref for TakenReader<'_> {
 impl Drop for ReaderSlot<'_> {
     fn drop(&mut self) {
         self.pool.state.lock().taken -= 1;
-        self.pool.has_room.notify_one();
+        self.pool.has_capacity.notify_one();
     }
 }

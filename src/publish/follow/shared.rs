@@ -27,7 +27,7 @@ const LARGE_ROWS: u64 = 50_000;
 /// Time between two checks of a table that does not change: of its shape, its topic and its deletions that wait.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Share of each table in the time between two checks, so that their cost does not grow with the number of tables.
+/// What each table adds to the time between two checks, so that their cost does not grow with the number of tables.
 const CHECK_TIME_PER_TABLE: Duration = Duration::from_millis(600);
 
 /// Longest such time. It stays below the limit of the alert.
@@ -36,7 +36,7 @@ const LONGEST_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Least pause between two questions whether anything has committed.
 const LEAST_PAUSE: Duration = Duration::from_millis(10);
 
-pub(super) struct FollowerShare {
+pub(super) struct SharedResources {
     pub(super) session: Arc<TableSession>,
     pub(super) tables: usize,
     /// Number of the tables that wait after an error which is no outage.
@@ -46,15 +46,15 @@ pub(super) struct FollowerShare {
     /// The last answer, if there are several tables; `None` after a failure. A single one asks for itself.
     pub(super) commits: watch::Sender<Option<[String; 2]>>,
     /// Memory for the short batches. A long one has its own, because it can be stuck with all of it.
-    pub(super) room: Arc<MemoryBudgets>,
+    pub(super) memory: Arc<MemoryBudgets>,
     long_tasks: [Arc<Semaphore>; 2],
     /// Sum of the weights of all budgets.
     weights: Arc<AtomicU64>,
-    /// The one budget of all small tables. With a share each, one listing would pause its table for seconds.
+    /// The one budget of all small tables. With a budget each, one listing would pause its table for seconds.
     small_budget: Arc<Mutex<ScanBudget>>,
 }
 
-impl FollowerShare {
+impl SharedResources {
     pub(super) fn new(
         job: &PublishJob,
         session: Arc<TableSession>,
@@ -68,7 +68,7 @@ impl FollowerShare {
             refused_tables: AtomicUsize::new(0),
             interval: interval.max(LEAST_PAUSE),
             commits: watch::Sender::default(),
-            room: MemoryBudgets::new(&job.settings, job.order),
+            memory: MemoryBudgets::new(&job.settings, job.order),
             long_tasks: LONG_TASKS.map(|count| Arc::new(Semaphore::new(count))),
             small_budget: Arc::new(Mutex::new(ScanBudget::new(&weights, tables))),
             weights,

@@ -1,4 +1,4 @@
-//! Lets publishers of a whole dataset take turns, so that their releases do not mix.
+//! Lets only one publisher of a whole dataset run at a time, so that their releases do not mix.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,11 +14,11 @@ use crate::{Connection, Notice, connection::directory_of, notice::NoticeList};
 /// Time for which a killed publisher delays the next one on Kafka.
 const LEASE: Duration = Duration::from_secs(20);
 
-/// Pause between two attempts to get the turn.
+/// Pause between two attempts to get the lease.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The right to publish the whole dataset of a topic.
-pub enum Turn {
+pub enum PublishLease {
     /// The job needs none, or may not write leases.
     Free,
     /// A lock of a file in a local directory.
@@ -27,8 +27,8 @@ pub enum Turn {
     Lease(Arc<StoreLeases>, Lease),
 }
 
-impl Turn {
-    /// Waits for the turn.
+impl PublishLease {
+    /// Waits for the lease.
     pub async fn take(
         connection: &Connection,
         store: &Store,
@@ -37,7 +37,7 @@ impl Turn {
         Self::wait(|| Self::try_to_take(connection, store), notices).await
     }
 
-    /// Waits for the turn to push or sweep a dataset; without a name, to delete the bodies of datasets.
+    /// Waits for the lease to push or sweep a dataset; without a name, to delete the bodies of datasets.
     /// It depends only on the store, so jobs with and without a topic exclude each other.
     pub async fn of_dataset(
         url: &str,
@@ -59,15 +59,15 @@ impl Turn {
         Self::wait(|| Self::try_to_lease(store, &job), notices).await
     }
 
-    /// Repeats `attempt` until it gets the turn. Gives one notice if it has to wait.
+    /// Repeats `attempt` until it gets the lease. Gives one notice if it has to wait.
     async fn wait<F: Future<Output = Result<Option<Self>, Fault>>>(
         attempt: impl Fn() -> F,
         notices: &NoticeList,
     ) -> Result<Self, Fault> {
         let mut notice = Some(Notice::WaitingForPublisher);
         loop {
-            if let Some(turn) = attempt().await? {
-                return Ok(turn);
+            if let Some(lease) = attempt().await? {
+                return Ok(lease);
             }
             if let Some(notice) = notice.take() {
                 notices.give(notice);
@@ -76,7 +76,7 @@ impl Turn {
         }
     }
 
-    /// Tries once to get the turn: a file lock for a local topic, or else a lease in the store. A publisher
+    /// Tries once to get the lease: a file lock for a local topic, or else one in the store. A publisher
     /// that may not write leases goes on without one.
     pub async fn try_to_take(
         connection: &Connection,
@@ -124,7 +124,7 @@ impl Turn {
         })
     }
 
-    /// Runs `work`, and ends the turn.
+    /// Runs `work`, and ends the lease.
     pub async fn during<T>(self, work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
         match self {
             Self::Free => work.await,
