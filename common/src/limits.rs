@@ -52,7 +52,7 @@ pub const SPLIT_WORK_BYTES: usize = 512 << 10;
 
 /// Minimum stored length, in bytes, for which a publisher first asks whether the store already has
 /// the body. The extra request can save a long upload.
-pub const LOOK_FIRST_BYTES: u64 = 1 << 20;
+pub const HEAD_FIRST_BYTES: u64 = 1 << 20;
 
 /// Default minimum length of a body that is kept in a file instead of memory, in bytes.
 pub(crate) const SPOOL_FROM_BYTES: u64 = 64 << 20;

@@ -37,7 +37,7 @@ impl Consumer {
             counters: Arc::default(),
             closes_sink: true,
             reports_progress: true,
-            waits_for_room: true,
+            waits_for_disk_space: true,
             batch_hook: None,
             removal_guard: None,
             ordering: None,
@@ -61,8 +61,8 @@ impl ConsumerBuilder {
     }
 
     /// Sets whether the consumer waits without a limit while the disk of the sink is full. Default: `true`.
-    pub fn waits_for_room(mut self, waits: bool) -> Self {
-        self.consumer.waits_for_room = waits;
+    pub fn waits_for_disk_space(mut self, waits: bool) -> Self {
+        self.consumer.waits_for_disk_space = waits;
         self
     }
 

@@ -44,6 +44,6 @@ pub mod gpkg {
     }
 
     pub mod schema {
-        pub use crate::sink::gpkg::schema::{CATALOGS, forget_layer, is_our_layer, make_room};
+        pub use crate::sink::gpkg::schema::{CATALOGS, forget_layer, is_our_layer, prepare_file};
     }
 }

@@ -8,9 +8,9 @@ pub use crate::{
     base::address::local_topic_of,
     maintenance::{
         check_job,
+        leases::DatasetLeases,
         releases::{KeepRequest, SweepContext},
         sweep_job,
-        turns::DatasetTurns,
     },
     pull::pull_job,
     push::{push_job, rollback_job},

@@ -112,7 +112,7 @@ async fn clean(connection: &Connection, checks_bodies: bool) -> Result<(), Fault
         store::found(store.delete(key).await)?;
     }
     if !unused.is_empty()
-        && let Some(_turns) = lock_other_datasets(directory, &store).await?
+        && let Some(_leases) = lock_other_datasets(directory, &store).await?
     {
         let unused =
             unreferenced_bodies(connection, directory, &store, Some(&kept), unused).await?;
@@ -136,7 +136,7 @@ pub(super) async fn erase_bodies(
     if !directory.owns(connection.store_url()) {
         return Err(refusal());
     }
-    let _turns = lock_other_datasets(directory, store)
+    let _leases = lock_other_datasets(directory, store)
         .await?
         .ok_or_else(refusal)?;
     let (unused, patches) = stored_bodies(store, Duration::ZERO).await?;

@@ -19,7 +19,7 @@ use geoclaim_common::{
     store::{self, Store, StoreClock},
 };
 use geoclaim_datasets::plumbing::{
-    DatasetTurns, KeepRequest, ReleaseCounters, ReleaseLog, SweepContext, datasets,
+    DatasetLeases, KeepRequest, ReleaseCounters, ReleaseLog, SweepContext, datasets,
     trim_sound_datasets,
 };
 use geoclaim_producer::sweep::{
@@ -244,7 +244,7 @@ impl OpenSweep {
         Box::pin(async move {
             let status = self.status();
             let mut shutdown = pin!(shutdown);
-            let turns = DatasetTurns::new(&self.connection, &self.sweep.store);
+            let leases = DatasetLeases::new(&self.connection, &self.sweep.store);
             let prepared = tokio::select! {
                 prepared = async { self.write_snapshots().await.and(datasets(&self.sweep.store).await) } => prepared,
                 () = &mut shutdown => Err(stopped()),
@@ -257,7 +257,7 @@ impl OpenSweep {
                         datasets = names.len(),
                         "wrote the due snapshots"
                     );
-                    self.sweep_in_turns(&turns, &names, shutdown.shared())
+                    self.sweep_under_leases(&leases, &names, shutdown.shared())
                         .await?
                 }
                 Err(fault) => Some(fault.detail),
@@ -277,10 +277,10 @@ impl OpenSweep {
         })
     }
 
-    /// Waits for the turns of the datasets, and sweeps. Returns why the sweep has ended early, if it has.
-    async fn sweep_in_turns(
+    /// Waits for the leases of the datasets, and sweeps. Returns why the sweep has ended early, if it has.
+    async fn sweep_under_leases(
         self,
-        turns: &DatasetTurns,
+        leases: &DatasetLeases,
         datasets: &BTreeSet<String>,
         shutdown: impl Future<Output = ()> + Clone,
     ) -> Result<Option<String>, Fault> {
@@ -299,12 +299,12 @@ impl OpenSweep {
         };
 
         let ended = tokio::select! {
-            ended = turns.during(datasets, work) => ended,
+            ended = leases.during(datasets, work) => ended,
             () = stop_while_waiting => Err(stopped()),
         };
         match ended {
             Ok(report) => Ok(report?.refused),
-            // A stop, or a turn that is lost or cannot be had, belongs into the report.
+            // A stop, or a lease that is lost or cannot be had, belongs into the report.
             Err(fault) => Ok(Some(fault.detail)),
         }
     }
@@ -356,8 +356,8 @@ impl OpenSweep {
     ) -> Result<T, Fault> {
         let names = datasets(&self.sweep.store).await?;
         self.add_releases(&names);
-        let turns = DatasetTurns::new(&self.connection, &self.sweep.store);
-        turns.during(&names, step(self.sweep)).await
+        let leases = DatasetLeases::new(&self.connection, &self.sweep.store);
+        leases.during(&names, step(self.sweep)).await
     }
 
     /// Sweeps while no push to these datasets runs.

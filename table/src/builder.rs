@@ -115,8 +115,8 @@ impl ColumnBuilder {
     }
 
     fn add_bytes(&mut self, bytes: &[u8]) -> Option<()> {
-        let has_room = i32::try_from(self.values.len() + bytes.len()).is_ok();
-        if !has_room || self.width.is_some_and(|width| width != bytes.len()) {
+        let has_capacity = i32::try_from(self.values.len() + bytes.len()).is_ok();
+        if !has_capacity || self.width.is_some_and(|width| width != bytes.len()) {
             return None;
         }
         self.values.extend_from_slice(bytes);

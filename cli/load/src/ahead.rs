@@ -36,8 +36,8 @@ pub(crate) fn ahead(stream: EventStream, regions: Option<Arc<AreaSet>>) -> Event
                 (EventKind::State { body, .. }, Some(regions)) => met_by(body, regions),
                 _ => None,
             };
-            let share = runtime.block_on(budget.take(bytes as u64));
-            if sender.blocking_send((event, met, share)).is_err() {
+            let reservation = runtime.block_on(budget.take(bytes as u64));
+            if sender.blocking_send((event, met, reservation)).is_err() {
                 break;
             }
         }
@@ -45,7 +45,7 @@ pub(crate) fn ahead(stream: EventStream, regions: Option<Arc<AreaSet>>) -> Event
 
     let mut thread = Some(thread);
     Box::new(std::iter::from_fn(move || match events.blocking_recv() {
-        Some((event, met, _share)) => Some((event, met.unwrap_or_default())),
+        Some((event, met, _reservation)) => Some((event, met.unwrap_or_default())),
         // The stream is endless, so the channel closes only if the thread has panicked.
         None => std::panic::resume_unwind(thread.take()?.join().err()?),
     }))

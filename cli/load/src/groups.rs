@@ -177,7 +177,7 @@ impl FollowedGroup {
 }
 
 /// Publishes events for the set duration or until `shutdown` completes. Then waits until each group
-/// has caught up, for at most the patience of the settings, or until `shutdown` completes during that wait.
+/// has caught up, for at most the timeout of the settings, or until `shutdown` completes during that wait.
 ///
 /// # Errors
 /// Returns an error if the publisher stops, or if the offsets cannot be read.
@@ -215,7 +215,7 @@ pub async fn test_groups(
     };
     let following = async {
         tokio::select! {
-            followed = follow(&mut groups, &clock, &last_event, publisher.settings.patience) => followed,
+            followed = follow(&mut groups, &clock, &last_event, publisher.settings.catch_up_timeout) => followed,
             () = giving_up => Ok(()),
         }
     };
@@ -235,12 +235,12 @@ pub async fn test_groups(
     })
 }
 
-/// Reads the offsets until all groups have caught up, or `patience` has passed since the last event.
+/// Reads the offsets until all groups have caught up, or `timeout` has passed since the last event.
 async fn follow(
     groups: &mut [FollowedGroup],
     clock: &Stopwatch,
     last_event: &OnceLock<Duration>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), Fault> {
     loop {
         // Only offsets that are read after these two facts can show that a group has caught up.
@@ -250,7 +250,7 @@ async fn follow(
             .filter(|group| !group.result.has_caught_up())
             .map(|group| group.result.group.clone())
             .collect();
-        let is_late = last_event.is_some_and(|last| clock.elapsed() - last > patience);
+        let is_late = last_event.is_some_and(|last| clock.elapsed() - last > timeout);
         if behind.is_empty() || is_late {
             return Ok(());
         }
@@ -307,9 +307,9 @@ mod tests {
         FollowedGroup::new("topic".into(), name.into(), router, Arc::new(read))
     }
 
-    async fn follow_after_the_last_event(groups: &mut [FollowedGroup], patience: Duration) {
+    async fn follow_after_the_last_event(groups: &mut [FollowedGroup], timeout: Duration) {
         let last_event = OnceLock::from(Duration::ZERO);
-        follow(groups, &Stopwatch::start(), &last_event, patience)
+        follow(groups, &Stopwatch::start(), &last_event, timeout)
             .await
             .unwrap();
     }

@@ -49,7 +49,7 @@ pub struct LoadSettings {
     /// Areas of the consumers.
     pub areas: Arc<AreaSet>,
     /// Time without a new event in the sink after which the test stops waiting.
-    pub patience: Duration,
+    pub catch_up_timeout: Duration,
     /// Settings of the publisher. The test sets the run and the version.
     pub publish: PublishSettings,
 }
@@ -171,7 +171,7 @@ impl LoadTest {
             let LoadProgress {
                 applied, awaited, ..
             } = self.publisher.events.tables().progress;
-            if awaited == 0 || waiting.elapsed() > self.publisher.settings.patience {
+            if awaited == 0 || waiting.elapsed() > self.publisher.settings.catch_up_timeout {
                 return;
             }
             if applied > before {

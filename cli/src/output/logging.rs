@@ -105,7 +105,7 @@ impl LogArgs {
     pub(crate) fn level(&self) -> &'static str {
         match self.verbose {
             // A retry of a request to a web source either succeeds, or ends the command with an error.
-            0 if self.quiet => "warn,geoclaim_common::web::input::patience=error",
+            0 if self.quiet => "warn,geoclaim_common::web::input::retries=error",
             0 => "warn",
             1 => "geoclaim=info,info",
             _ => "debug",

@@ -186,7 +186,9 @@ pub(crate) fn strong(word: impl ToString) -> String {
 
 /// Prints one JSON object as a line on standard output.
 pub(crate) fn json<T: Serialize>(value: &T) -> Result<(), Failure> {
-    let mut line = BufWriter::new(StandardOutput { is_patient: false });
+    let mut line = BufWriter::new(StandardOutput {
+        waits_for_disk_space: false,
+    });
     let mut serializer = serde_json::Serializer::with_formatter(&mut line, PrintableJson);
     value
         .serialize(&mut serializer)
@@ -241,7 +243,7 @@ pub(crate) fn is_closed() -> bool {
 /// Standard output, which notes that it [is closed](is_closed).
 pub(crate) struct StandardOutput {
     /// Whether a write waits while the disk is full.
-    pub(crate) is_patient: bool,
+    pub(crate) waits_for_disk_space: bool,
 }
 
 /// Pause between two attempts to write to a full disk.
@@ -256,7 +258,9 @@ impl StandardOutput {
                     IS_CLOSED.store(true, Ordering::Relaxed);
                     return Err(error);
                 }
-                Err(error) if self.is_patient && error.kind() == io::ErrorKind::StorageFull => {
+                Err(error)
+                    if self.waits_for_disk_space && error.kind() == io::ErrorKind::StorageFull =>
+                {
                     if !has_warned {
                         has_warned = true;
                         important_note("the disk is full; the output continues when there is room");
@@ -281,9 +285,11 @@ impl Write for StandardOutput {
 
 /// Prints to standard output.
 pub(crate) fn out(text: &str) -> Result<(), Failure> {
-    StandardOutput { is_patient: false }
-        .write_all(text.as_bytes())
-        .map_err(unwritten)
+    StandardOutput {
+        waits_for_disk_space: false,
+    }
+    .write_all(text.as_bytes())
+    .map_err(unwritten)
 }
 
 /// Returns the failure of a write. Ends the program silently if the reader may close the pipe, and has.

@@ -63,9 +63,9 @@ pub(crate) fn feature(name: Option<&str>, id: &str, width: usize) -> String {
     let Some(name) = name else {
         return format!("id {}", short(id, width.saturating_sub("id ".len())));
     };
-    let room = width.saturating_sub(" (id )".len());
-    let id = short(id, room.saturating_sub(LEAST_NAME_COLUMNS));
-    let name = short(name, room.saturating_sub(measure_text_width(&id)));
+    let free_width = width.saturating_sub(" (id )".len());
+    let id = short(id, free_width.saturating_sub(LEAST_NAME_COLUMNS));
+    let name = short(name, free_width.saturating_sub(measure_text_width(&id)));
     format!("{name} (id {id})")
 }
 
@@ -75,8 +75,12 @@ fn excerpt(value: &FieldValue, start: usize, width: usize) -> (String, bool) {
     let is_quoted = matches!(value, FieldValue::Text(_));
     let quote = if is_quoted { "\"" } else { "" };
     let lead = if start > 0 { "…" } else { "" };
-    let room = width.saturating_sub(2 * quote.len() + usize::from(start > 0));
-    let (text, is_all) = fitted(&value.text().unwrap_or("null")[start..], room, is_quoted);
+    let free_width = width.saturating_sub(2 * quote.len() + usize::from(start > 0));
+    let (text, is_all) = fitted(
+        &value.text().unwrap_or("null")[start..],
+        free_width,
+        is_quoted,
+    );
     (format!("{quote}{lead}{text}{quote}"), is_all && start == 0)
 }
 
@@ -99,14 +103,14 @@ fn start_near_difference(old: &str, new: &str, width: usize) -> usize {
 /// Returns the start of the line of a column, and the width that is left.
 fn label(column: &str, indent: usize) -> (String, usize) {
     let label = format!("{:indent$}{}: ", "", short(column, NAME_COLUMNS));
-    let room = COLUMNS.saturating_sub(measure_text_width(&label));
-    (label, room)
+    let free_width = COLUMNS.saturating_sub(measure_text_width(&label));
+    (label, free_width)
 }
 
 /// Returns the line of one value.
 pub(crate) fn value(column: &str, value: &FieldValue, indent: usize) -> String {
-    let (label, room) = label(column, indent);
-    label + &excerpt(value, 0, room).0
+    let (label, free_width) = label(column, indent);
+    label + &excerpt(value, 0, free_width).0
 }
 
 /// Returns the line of an old and a new value. Long ones stand below each other.
@@ -115,20 +119,21 @@ pub(crate) fn change(change: &ValueChange, indent: usize) -> String {
 }
 
 fn lines_of(column: &str, values: [&FieldValue; 2], indent: usize) -> String {
-    let (label, room) = label(column, indent);
-    let [(old, is_old_whole), (new, is_new_whole)] = values.map(|value| excerpt(value, 0, room));
+    let (label, free_width) = label(column, indent);
+    let [(old, is_old_whole), (new, is_new_whole)] =
+        values.map(|value| excerpt(value, 0, free_width));
     let is_whole = is_old_whole && is_new_whole;
     let line = format!("{old} → {new}");
-    if is_whole && measure_text_width(&line) <= room {
+    if is_whole && measure_text_width(&line) <= free_width {
         return label + &line;
     }
 
     let start = match values.map(FieldValue::text) {
-        [Some(old), Some(new)] if !is_whole => start_near_difference(old, new, room),
+        [Some(old), Some(new)] if !is_whole => start_near_difference(old, new, free_width),
         _ => 0,
     };
-    let [old, new] = values.map(|value| excerpt(value, start, room).0);
-    let arrow = COLUMNS - room - 1;
+    let [old, new] = values.map(|value| excerpt(value, start, free_width).0);
+    let arrow = COLUMNS - free_width - 1;
     format!("{label}{old}\n{:>arrow$} {new}", "→")
 }
 

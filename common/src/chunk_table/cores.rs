@@ -7,31 +7,31 @@ pub(super) static CORES: LazyLock<usize> =
     LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
 
 /// Minimum number of pieces that are worth a thread. So many chunks have half a megabyte.
-const MIN_SHARE: usize = 8;
+const MIN_PORTION: usize = 8;
 
-/// Divides the pieces into equal shares for up to `threads` threads, and returns the result of each
-/// share, in their order. The calling thread is one of them.
-pub(super) fn in_shares<T: Send>(
+/// Divides the pieces into equal portions for up to `threads` threads, and returns the result of each
+/// portion, in their order. The calling thread is one of them.
+pub(super) fn in_portions<T: Send>(
     pieces: &[&[u8]],
     threads: usize,
     work: impl Fn(&[&[u8]]) -> T + Sync,
 ) -> Vec<T> {
-    let mut shares = pieces.chunks(pieces.len().div_ceil(threads).max(MIN_SHARE));
-    let first_share = shares.next();
+    let mut portions = pieces.chunks(pieces.len().div_ceil(threads).max(MIN_PORTION));
+    let first_portion = portions.next();
 
     thread::scope(|scope| {
         let mut others = Vec::new();
-        for share in shares {
+        for portion in portions {
             let thread = thread::Builder::new().name("chunks".into());
-            others.push((share, thread.spawn_scoped(scope, || work(share))));
+            others.push((portion, thread.spawn_scoped(scope, || work(portion))));
         }
 
-        let mut results: Vec<_> = first_share.map(&work).into_iter().collect();
-        for (share, thread) in others {
+        let mut results: Vec<_> = first_portion.map(&work).into_iter().collect();
+        for (portion, thread) in others {
             results.push(match thread {
                 Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
                 // The process has reached its limit of threads.
-                Err(_) => work(share),
+                Err(_) => work(portion),
             });
         }
         results

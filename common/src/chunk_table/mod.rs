@@ -32,7 +32,7 @@ use geoclaim_geometry::{
 };
 
 use crate::Digest;
-use cores::{CORES, in_shares};
+use cores::{CORES, in_portions};
 pub(crate) use object::parameters_of;
 pub(crate) use object::write_object;
 pub use object::{COORDINATES_LEVEL, FrameRanges};
@@ -124,8 +124,8 @@ impl ChunkTable {
         };
 
         let texts: Vec<_> = table.ranges().map(|range| &body[range]).collect();
-        let digests = in_shares(&texts, *CORES, |share| {
-            share.iter().copied().map(Digest::of).collect::<Vec<_>>()
+        let digests = in_portions(&texts, *CORES, |portion| {
+            portion.iter().copied().map(Digest::of).collect::<Vec<_>>()
         });
         table.digests = digests.concat();
         Some(table)

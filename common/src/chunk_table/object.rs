@@ -7,7 +7,7 @@ use std::{
 
 use zstd::{bulk::Compressor, zstd_safe::CParameter};
 
-use super::{CORES, ChunkTable, ChunkTableCheck, in_shares};
+use super::{CORES, ChunkTable, ChunkTableCheck, in_portions};
 use crate::Digest;
 
 /// First bytes of the skippable frame with the table.
@@ -60,7 +60,7 @@ pub(crate) fn write_object(
     let mut texts = vec![&body[..table.before.length as usize]];
     texts.extend(table.ranges().map(|range| &body[range]));
     texts.push(&body[body.len() - table.after.length as usize..]);
-    let mut seek = write_frames(out, &texts, *CORES, |share| compress_each(share, level))?;
+    let mut seek = write_frames(out, &texts, *CORES, |portion| compress_each(portion, level))?;
 
     let table = table.encode();
     // The seek table also lists the frame of the chunk table, which unpacks to 0 bytes.
@@ -95,8 +95,8 @@ pub(super) fn write_frames(
     let mut seek = Vec::new();
     for round in texts.chunks(threads * FRAMES_PER_THREAD) {
         let mut frames = Vec::new();
-        for share in in_shares(round, threads, &compress) {
-            frames.extend(share?);
+        for portion in in_portions(round, threads, &compress) {
+            frames.extend(portion?);
         }
         for (frame, text) in frames.iter().zip(round) {
             out.write_all(frame)?;

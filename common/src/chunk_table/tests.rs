@@ -70,14 +70,14 @@ fn two_threads_share_the_chunks_of_a_large_body_and_write_the_frames_of_one() {
     for threads in [2, 7] {
         let counts = Mutex::new(HashMap::new());
         let mut frames = Vec::new();
-        write_frames(&mut frames, &chunks, threads, |share| {
-            *counts.lock().entry(thread::current().id()).or_insert(0) += share.len();
-            compress_each(share, COORDINATES_LEVEL)
+        write_frames(&mut frames, &chunks, threads, |portion| {
+            *counts.lock().entry(thread::current().id()).or_insert(0) += portion.len();
+            compress_each(portion, COORDINATES_LEVEL)
         })
         .unwrap();
         assert!(frames == expected, "{threads} threads write other bytes");
 
-        // The caller has a share in each round, and the other threads in one.
+        // The caller has a portion in each round, and the other threads in one.
         let callers_chunks = counts.lock()[&thread::current().id()];
         let share = callers_chunks as f64 / chunks.len() as f64;
         assert!((0.8..=1.2).contains(&(share * threads as f64)), "{share}");

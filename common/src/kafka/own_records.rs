@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_kept_beyond_the_room_of_the_spool() {
+    fn nothing_is_kept_beyond_the_limit_of_the_spool() {
         let spool = Spool {
             max_bytes: 0,
             ..Spool::default()

@@ -25,7 +25,7 @@ use crate::{Digest, Fault, clock::Stopwatch};
 /// a minute.
 const IDLE_TIME: Duration = Duration::from_secs(90);
 
-/// Time between two looks at the clients that are not in use.
+/// Time between two polls of the clients that are not in use.
 const TENDING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Client that a pool can keep.

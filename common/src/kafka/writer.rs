@@ -49,7 +49,7 @@ use crate::{
     telemetry,
 };
 
-/// Maximum records in flight. [`EnvelopeWriter::send`] waits for room.
+/// Maximum records in flight. [`EnvelopeWriter::send`] waits for a permit.
 const IN_FLIGHT_RECORDS: usize = 10_000;
 
 /// Maximum records that wait for the task. A larger batch waits alone.
@@ -73,14 +73,14 @@ const FLUSH_TIME: Duration = Duration::from_millis(5);
 #[derive(Debug)]
 pub struct KafkaWriter {
     commands: mpsc::Sender<WriterCommand>,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     rebuilt: Arc<AtomicU64>,
     topic: TopicProperties,
 }
 
 #[derive(Debug)]
 enum WriterCommand {
-    /// Records with their senders, and their room in the queue.
+    /// Records with their senders, and their permits for the queue.
     Send(
         Vec<OutgoingRecord>,
         Vec<AcknowledgementSender>,
@@ -172,7 +172,7 @@ impl KafkaWriter {
         };
         Ok(Self {
             commands,
-            room: Arc::new(Semaphore::new(QUEUED_RECORDS)),
+            permits: Arc::new(Semaphore::new(QUEUED_RECORDS)),
             rebuilt,
             topic,
         })
@@ -207,12 +207,12 @@ impl EnvelopeWriter for KafkaWriter {
 
     async fn send_together(&self, records: Vec<OutgoingRecord>) -> Vec<PendingWrite> {
         let (senders, pending) = records.iter().map(|_| PendingWrite::new()).unzip();
-        let permits = records.len().min(QUEUED_RECORDS) as u32;
-        if let Ok(room) = Arc::clone(&self.room).acquire_many_owned(permits).await {
+        let count = records.len().min(QUEUED_RECORDS) as u32;
+        if let Ok(permits) = Arc::clone(&self.permits).acquire_many_owned(count).await {
             // If the task has ended, the pending writes return an error.
             let _ = self
                 .commands
-                .send(WriterCommand::Send(records, senders, room))
+                .send(WriterCommand::Send(records, senders, permits))
                 .await;
         }
         pending
@@ -277,7 +277,7 @@ impl ProducerTask {
     /// in flight.
     async fn run(mut self, mut commands: mpsc::Receiver<WriterCommand>) {
         loop {
-            let has_room = self.in_flight.len() < IN_FLIGHT_RECORDS;
+            let has_capacity = self.in_flight.len() < IN_FLIGHT_RECORDS;
             // An idle writer also checks its topic, so that its next record does not depend on one
             // response.
             let has_sent = self.check.has_run();
@@ -285,11 +285,11 @@ impl ProducerTask {
             tokio::select! {
                 biased;
                 Some(report) = self.reports.recv() => self.settle(report).await,
-                command = commands.recv(), if has_room => match command {
-                    Some(WriterCommand::Send(records, senders, room)) => {
+                command = commands.recv(), if has_capacity => match command {
+                    Some(WriterCommand::Send(records, senders, permits)) => {
                         // The records have left the queue, so the next caller can have
-                        // their room.
-                        drop(room);
+                        // their permits.
+                        drop(permits);
                         self.send_all(records, senders, &commands).await;
                     }
                     Some(WriterCommand::Flush(done)) => {

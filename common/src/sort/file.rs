@@ -23,9 +23,9 @@ static ALL_SMALL: AtomicUsize = AtomicUsize::new(0);
 
 /// The bytes that one file adds to [`ALL_SMALL`].
 #[derive(Debug, Default)]
-struct MemoryShare(usize);
+struct MemoryReservation(usize);
 
-impl MemoryShare {
+impl MemoryReservation {
     /// Adds bytes. Returns whether they may stay in memory.
     fn grow(&mut self, bytes: usize) -> bool {
         self.0 += bytes;
@@ -34,7 +34,7 @@ impl MemoryShare {
     }
 }
 
-impl Drop for MemoryShare {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         ALL_SMALL.fetch_sub(self.0, Ordering::Relaxed);
     }
@@ -49,7 +49,7 @@ pub struct ScratchFile {
     written: u64,
     /// The bytes after these.
     tail: Vec<u8>,
-    share: MemoryShare,
+    reservation: MemoryReservation,
 }
 
 impl ScratchFile {
@@ -72,8 +72,8 @@ impl ScratchFile {
     /// Returns an error if the file cannot be written.
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         // The bytes stay in memory as long as the memory budget allows it.
-        if self.file.is_none() && !self.share.grow(bytes.len()) {
-            self.share = MemoryShare::default();
+        if self.file.is_none() && !self.reservation.grow(bytes.len()) {
+            self.reservation = MemoryReservation::default();
             let file = tempfile::tempfile_in(&self.spool.directory)
                 .map_err(|error| self.with_advice(&error))?;
             self.file = Some(file);

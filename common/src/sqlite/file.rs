@@ -159,7 +159,7 @@ impl SqliteFile {
                 }
 
                 file.merge.is_scheduled.store(false, Ordering::Release);
-                // A call since the last look has not scheduled a merge, so this task goes on.
+                // A call since the last poll has not scheduled a merge, so this task goes on.
                 if seen_calls == calls() || file.merge.is_scheduled.swap(true, Ordering::AcqRel) {
                     return;
                 }

@@ -7,7 +7,7 @@ use std::{
 
 use reqwest::{RequestBuilder, Response};
 
-use super::read::PATIENCE;
+use super::read::RETRY_TIMEOUT;
 use crate::{
     clock::Stopwatch,
     fault::{RetrySettings, pause},
@@ -56,7 +56,7 @@ impl Asking {
                 (_, Some(wait)) if !wait.is_zero() => {
                     started.elapsed().saturating_add(wait) > LONGEST_WAIT
                 }
-                _ => started.elapsed() > PATIENCE,
+                _ => started.elapsed() > RETRY_TIMEOUT,
             };
             if is_final {
                 return response;

@@ -12,7 +12,7 @@ use super::{
 use crate::{Fault, clock::Stopwatch, telemetry};
 
 /// Time for which a request is repeated.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Sends a request, and repeats it for five minutes while the store is busy. Returns any other error
 /// at once, such as that of a store that cannot be reached.
@@ -24,7 +24,8 @@ pub(crate) async fn outlast_busy<T, E: Error + 'static, F: Future<Output = Resul
     loop {
         let fault = match request().await {
             Err(error)
-                if waiting.elapsed() < PATIENCE && StoreCause::of(&error) == StoreCause::Busy =>
+                if waiting.elapsed() < RETRY_TIMEOUT
+                    && StoreCause::of(&error) == StoreCause::Busy =>
             {
                 source_of::<Fault>(&error)
                     .cloned()

@@ -65,7 +65,7 @@ use crate::Fault;
 pub use crate::web::{DOWNLOAD_PROGRESS, validators::Validators};
 #[cfg(feature = "cloud")]
 pub use crate::web::{
-    input::{Patience, SavedFile, Setback, WebFailure, WebInput},
+    input::{RequestRetries, SavedFile, Setback, WebFailure, WebInput},
     post::{PostFailure, WebReceiver},
     user_headers::UserHeaders,
 };

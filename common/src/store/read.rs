@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Time for which a reader repeats requests that fail, while the server is there.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of downloads of a file that keeps arriving with wrong bytes.
 const DOWNLOADS: u32 = 10;
@@ -96,7 +96,7 @@ pub async fn read_whole(
         match download {
             Err(fault) if fault.kind == FaultKind::Unavailable => {
                 failures += 1;
-                if failures > 2 && started.elapsed() > PATIENCE {
+                if failures > 2 && started.elapsed() > RETRY_TIMEOUT {
                     return Err(fault);
                 }
                 telemetry::minor_failure("download without a break", &fault);

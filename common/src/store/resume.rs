@@ -28,7 +28,7 @@ use crate::{
 const ATTEMPTS: u32 = 3;
 
 /// Folders whose requests wait for a busy store. Bodies and leases have their own deadlines.
-const PATIENT_FOLDERS: [&str; 4] = [STATE, RELEASES, TOPICS, SELF_TESTS];
+const RETRIED_FOLDERS: [&str; 4] = [STATE, RELEASES, TOPICS, SELF_TESTS];
 
 /// Number of objects that are deleted at the same time.
 const DELETES: usize = 20;
@@ -39,7 +39,7 @@ async fn send<T, F: Future<Output = Result<T>>>(
     mut request: impl FnMut() -> F,
 ) -> Result<T> {
     let folder = path.and_then(|path| path.as_ref().split('/').next());
-    if folder.is_some_and(|folder| PATIENT_FOLDERS.contains(&folder)) {
+    if folder.is_some_and(|folder| RETRIED_FOLDERS.contains(&folder)) {
         outlast_busy(request).await
     } else {
         request().await

@@ -23,12 +23,12 @@ use super::{
     cause::{StoreFailure, source_of},
     fault_of,
     public::PublicFirst,
-    read::PATIENCE,
+    read::RETRY_TIMEOUT,
 };
 use crate::{Fault, FaultKind, clock::Stopwatch};
 
 /// Number of failed requests for one object after which a source counts as gone, if they have lasted for
-/// [`PATIENCE`]. One that has lasted so long is enough.
+/// [`RETRY_TIMEOUT`]. One that has lasted so long is enough.
 const FAILURES: usize = 5;
 
 /// Requests to a source, and the bytes of its responses.
@@ -85,7 +85,7 @@ impl Traffic {
             .or_insert_with(|| (0, Stopwatch::start()));
         *count += 1;
 
-        if is_long || (*count >= FAILURES && first_failure.elapsed() > PATIENCE) {
+        if is_long || (*count >= FAILURES && first_failure.elapsed() > RETRY_TIMEOUT) {
             let detail = match source_of::<StoreFailure>(error) {
                 // The web store names the file itself.
                 Some(_) => fault.detail,
@@ -133,7 +133,9 @@ impl ObjectStore for WatchedStore {
                 async move { store.get_opts(path, options).await }
             })
             .await
-            .inspect_err(|error| traffic.add_failure(path, error, started.elapsed() > PATIENCE))?;
+            .inspect_err(|error| {
+                traffic.add_failure(path, error, started.elapsed() > RETRY_TIMEOUT)
+            })?;
 
         result.payload = match result.payload {
             GetResultPayload::Stream(pieces) => {

@@ -96,10 +96,10 @@ impl PropertySurvey {
     /// Adds the properties of a feature.
     pub fn add_members(&mut self, members: MemberList<'_>) {
         for (rank, (name, value)) in members.into_iter().enumerate() {
-            let has_room = self.properties.len() < MAX_COLUMNS;
+            let has_capacity = self.properties.len() < MAX_COLUMNS;
             let (latest_rank, types) = match self.properties.get_mut(&*name) {
                 Some(known) => known,
-                None if has_room && is_column_name(&name) => {
+                None if has_capacity && is_column_name(&name) => {
                     self.properties.entry(name.to_string()).or_default()
                 }
                 None => {

@@ -47,7 +47,7 @@ const PRUNE_PAUSE: Duration = Duration::from_secs(60);
 /// Retries of a batch on a full disk, for a job that has an end. By default, they take about ten seconds.
 const FULL_DISK_RETRIES: u32 = 7;
 
-/// Time between two looks at a request in doubt.
+/// Time between two polls of a request in doubt.
 const DOUBT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Applies changes until the channel closes, each batch in one transaction of the sink.
@@ -327,7 +327,7 @@ async fn apply_part(
 
         failures += 1;
         // A job that has an end does not wait for disk space without a limit.
-        if failures > FULL_DISK_RETRIES && !context.waits_for_room && fault.is_full_disk() {
+        if failures > FULL_DISK_RETRIES && !context.waits_for_disk_space && fault.is_full_disk() {
             return Err(fault);
         }
         let state = RetryState {

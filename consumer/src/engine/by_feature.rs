@@ -93,7 +93,7 @@ pub(super) async fn run(
 
     let mut has_more = true;
     loop {
-        let may_receive = has_more && queues.has_room();
+        let may_receive = has_more && queues.has_capacity();
         tokio::select! {
             biased;
             Some((record, result)) = queues.running.next() => queues.finish(record, result?).await,
@@ -107,7 +107,7 @@ pub(super) async fn run(
 }
 
 impl FeatureQueues {
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.waiting.len() < MAX_WAITING
             && self
                 .waiting

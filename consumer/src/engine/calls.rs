@@ -23,7 +23,7 @@ use crate::{ConsumeSettings, sink::HandlerCalls};
 /// Maximum number of changes that pass an unfinished one. They are delivered again after a restart.
 const MAX_PASSING: u64 = 10_000;
 
-/// Time between two looks at a feature that is in doubt, or whose call another engine makes.
+/// Time between two polls of a feature that is in doubt, or whose call another engine makes.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(50);
 
 const NOTE_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ struct CallWindow {
 
 impl CallWindow {
     /// Returns whether another change may arrive, if only so many may pass an unfinished one.
-    fn has_room(&self, max_passing: u64) -> bool {
+    fn has_capacity(&self, max_passing: u64) -> bool {
         self.unfinished
             .first()
             .is_none_or(|first| self.received - first < max_passing)
@@ -127,7 +127,7 @@ async fn slide(
                 let feature_id: String = feature_id;
                 window.finish(number, &feature_id)
             }
-            pending = arrival, if has_more && window.has_room(max_passing) => {
+            pending = arrival, if has_more && window.has_capacity(max_passing) => {
                 has_more = pending.is_some();
                 pending.and_then(|pending| window.receive(pending))
             }
@@ -144,7 +144,7 @@ async fn slide(
     }
 }
 
-/// Waits for the turn of a change, and calls until it is applied or set aside.
+/// Waits until a change may start, and calls until it is applied or set aside.
 async fn call(
     context: &Arc<EngineContext>,
     calls: &HandlerCalls,

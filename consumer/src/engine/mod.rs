@@ -97,7 +97,7 @@ pub struct Consumer {
     pub(crate) counters: Arc<ConsumeCounters>,
     pub(crate) closes_sink: bool,
     pub(crate) reports_progress: bool,
-    pub(crate) waits_for_room: bool,
+    pub(crate) waits_for_disk_space: bool,
     pub(crate) batch_hook: Option<Arc<dyn BatchHook>>,
     pub(crate) removal_guard: Option<Arc<dyn RemovalGuard>>,
     pub(crate) ordering: Option<Arc<dyn OrderingFilter>>,

@@ -3,7 +3,7 @@
 //! Bodies of a partition are fetched concurrently, and the results are handled in offset order.
 //! Partitions do not wait for each other. Each record takes its slot and its memory in offset order
 //! before its fetch begins, so the first unfinished record can always proceed. It keeps the slot
-//! until its turn, so a fetch that hangs cannot fill the memory of other partitions with later bodies.
+//! until it is handled, so a fetch that hangs cannot fill the memory of other partitions with later bodies.
 //!
 //! A record whose body is missing waits ([`super::delayed`]) while later records continue. This
 //! requires a sink that ignores states older than the stored one ([`Sink::keeps_newest`]). With
@@ -41,14 +41,14 @@ pub(super) async fn run(
     });
 
     let mut latest = None;
-    let (is_full, room) = watch::channel(false);
+    let (is_full, fullness) = watch::channel(false);
     // `then` starts one record at a time, so that memory is reserved in offset order.
     let started_records = incoming.then(move |record: InFlightRecord| {
         latest = latest.max(record.timestamp);
-        let mut room = room.clone();
+        let mut fullness = fullness.clone();
         async move {
             // The sender lives as long as the stream.
-            let _ = room.wait_for(|is_full| !is_full).await;
+            let _ = fullness.wait_for(|is_full| !is_full).await;
             let parsed = context.decode(record, latest).await;
             match context.process(parsed) {
                 Processing::Done(result) => Either::Left(result),

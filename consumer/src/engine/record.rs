@@ -72,7 +72,7 @@ pub(super) struct EngineContext {
     /// Whether the sink gets the offsets of each batch.
     pub(super) reports_progress: bool,
     /// Whether a full disk is retried without a limit.
-    pub(super) waits_for_room: bool,
+    pub(super) waits_for_disk_space: bool,
     pub(super) batch_hook: Option<Arc<dyn super::BatchHook>>,
     pub(super) removal_guard: Option<Arc<dyn super::RemovalGuard>>,
     pub(super) ordering: Option<Arc<dyn super::OrderingFilter>>,

@@ -125,8 +125,8 @@ impl Consumer {
         let has_unfinished = Arc::new(AtomicBool::new(false));
         let mut tasks = ConsumerTasks::start(&self, Some(purpose));
         let assignment = Arc::default();
-        let room = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
-        let reserve = |bytes: usize| Arc::clone(&room).acquire_many_owned(bytes as u32);
+        let memory_budget = Arc::new(Semaphore::new(IN_FLIGHT_BYTES));
+        let reserve = |bytes: usize| Arc::clone(&memory_budget).acquire_many_owned(bytes as u32);
 
         let first_fault = 'rows: loop {
             let batch = tokio::select! {
@@ -136,7 +136,7 @@ impl Consumer {
             };
             tasks.update_gauges();
             let Some(batch) = batch else {
-                // All room is free only when no row is in flight.
+                // The whole budget is free only when no row is in flight.
                 break tokio::select! {
                     fault = tasks.next_fault() => Some(fault),
                     _ = reserve(IN_FLIGHT_BYTES) => None,
@@ -176,7 +176,7 @@ impl Consumer {
         &self,
         row: StateRow,
         purpose: RowPurpose,
-        _room: OwnedSemaphorePermit,
+        _reservation: OwnedSemaphorePermit,
         assignment: &Arc<Assignment>,
         has_unfinished: &Arc<AtomicBool>,
     ) -> InFlightRecord {
@@ -193,7 +193,7 @@ impl Consumer {
             position,
             counts_unchanged: matches!(purpose, RowPurpose::Fill | RowPurpose::Read),
             has_unfinished: Arc::clone(has_unfinished),
-            _room,
+            _reservation,
         };
 
         let since = position.timestamp.unwrap_or_else(|| self.clock.now());

@@ -76,7 +76,7 @@ impl ConsumerTasks {
             area_labels: Default::default(),
             applied_check,
             reports_progress: consumer.reports_progress,
-            waits_for_room: consumer.waits_for_room,
+            waits_for_disk_space: consumer.waits_for_disk_space,
             batch_hook: consumer.batch_hook,
             removal_guard: consumer.removal_guard,
             ordering: consumer.ordering,

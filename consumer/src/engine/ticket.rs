@@ -22,7 +22,7 @@ use crate::{
 pub(super) enum Receipt {
     /// The source, which then lets the offset advance.
     Record(Ticket),
-    /// The next rows of the state, which need its room.
+    /// The next rows of the state, which need its reservation.
     Row {
         position: LogPosition,
         /// Whether the row is counted if it changes nothing.
@@ -30,7 +30,7 @@ pub(super) enum Receipt {
         /// Set if any row of one load is dropped without an outcome. The counter of unfinished records
         /// cannot tell this, because it includes those that another engine drops in a rebalance.
         has_unfinished: Arc<AtomicBool>,
-        _room: OwnedSemaphorePermit,
+        _reservation: OwnedSemaphorePermit,
     },
 }
 
@@ -135,7 +135,7 @@ impl RecordTicket {
             // Rows bypass the prefilter, which counts the received records.
             Some(Receipt::Row {
                 counts_unchanged,
-                _room,
+                _reservation,
                 ..
             }) if counts_unchanged || !is_unchanged => {
                 add(&self.counters.received, 1);

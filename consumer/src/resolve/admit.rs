@@ -1,4 +1,4 @@
-//! Memory and disk budgets of bodies. A body reserves its share before it is fetched.
+//! Memory and disk budgets of bodies. A body reserves its part of them before it is fetched.
 
 use geoclaim_common::{
     Budget, ClaimCheck, Fault, FaultKind, Setting, Spool, budget::Reservation, encoding, limits,
@@ -12,7 +12,7 @@ pub struct BodyBudgets {
     spool: Spool,
     files: Budget,
     /// What one of several consumers may hold of the memory.
-    share: Option<Budget>,
+    quota: Option<Budget>,
 }
 
 /// Memory and disk space reserved for one body. Dropping it releases both.
@@ -23,7 +23,7 @@ pub struct BodyReservation {
     #[allow(dead_code, reason = "held for its drop")]
     files: Option<Reservation>,
     #[allow(dead_code, reason = "held for its drop")]
-    share: Option<Reservation>,
+    quota: Option<Reservation>,
 }
 
 impl BodyBudgets {
@@ -41,16 +41,16 @@ impl BodyBudgets {
             memory: Budget::new(memory_bytes),
             files: Budget::new(spool.max_bytes),
             spool,
-            share: None,
+            quota: None,
         }
     }
 
     /// Returns the same budgets for one of several consumers. It can hold an eighth of the memory, or one
     /// larger body, so that a consumer whose sink is stuck leaves room for the others.
     #[must_use]
-    pub fn share(&self) -> Self {
+    pub fn with_quota(&self) -> Self {
         Self {
-            share: Some(Budget::new(self.memory_bytes() / 8)),
+            quota: Some(Budget::new(self.memory_bytes() / 8)),
             ..self.clone()
         }
     }
@@ -112,10 +112,10 @@ impl BodyBudgets {
             .saturating_add(sink_bytes)
             .max(least_bytes);
 
-        // Always the share, then disk space, then memory. A holder of memory then waits for nothing,
+        // Always the quota, then disk space, then memory. A holder of memory then waits for nothing,
         // which rules out a deadlock.
-        let share = match &self.share {
-            Some(share) => Some(share.take(needed_bytes.max(claim.length)).await),
+        let quota = match &self.quota {
+            Some(quota) => Some(quota.take(needed_bytes.max(claim.length)).await),
             None => None,
         };
         let files = if is_spooled {
@@ -127,7 +127,7 @@ impl BodyBudgets {
         Ok(BodyReservation {
             memory,
             files,
-            share,
+            quota,
         })
     }
 
@@ -138,7 +138,7 @@ impl BodyBudgets {
 
     /// Returns the memory that is reserved for bodies, in bytes.
     pub(crate) fn reserved_bytes(&self) -> u64 {
-        let budget = self.share.as_ref().unwrap_or(&self.memory);
+        let budget = self.quota.as_ref().unwrap_or(&self.memory);
         budget.all_bytes() - budget.free_bytes()
     }
 
@@ -182,7 +182,7 @@ mod tests {
             length: 1 << 20,
             ..giant
         };
-        let _shares = budgets.admit(small, 2 << 20).await.unwrap();
+        let _reservations = budgets.admit(small, 2 << 20).await.unwrap();
         assert_eq!(
             (budgets.memory.free_bytes(), budgets.files.free_bytes()),
             (397 << 20, 1 << 30)

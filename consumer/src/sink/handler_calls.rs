@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_feature_has_its_next_turn_only_after_its_call_and_its_doubt() {
+    fn a_feature_is_claimed_again_only_after_its_call_and_its_doubt() {
         let calls = HandlerCalls::new(2);
         let claims = ["a", "b"].map(|id| calls.claim(id).unwrap());
         assert!(calls.claim("a").is_none());

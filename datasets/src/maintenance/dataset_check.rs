@@ -113,12 +113,12 @@ impl DatasetCheck {
         if self.repairs {
             let store = self.connection.readable_store().await?;
             let files = ReleaseFiles::of(&store, name);
-            // This fails for a missing dataset, before the turn creates a file for it.
+            // This fails for a missing dataset, before the lease creates a file for it.
             let can_list = true;
             self.latest(&files, can_list).await?;
             let notices = NoticeList::new(self.connection.notice_handler());
-            let turn = PublishLease::of_dataset(url, &store, Some(name), &notices).await?;
-            return turn
+            let lease = PublishLease::of_dataset(url, &store, Some(name), &notices).await?;
+            return lease
                 .during(Box::pin(self.repair_files(&files, &notices)))
                 .await;
         }

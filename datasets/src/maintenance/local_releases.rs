@@ -15,7 +15,7 @@ use crate::{
     release::{ReleaseFiles, datasets},
 };
 
-/// Deletes the old releases of the dataset of a local directory. The caller has the turn of the dataset.
+/// Deletes the old releases of the dataset of a local directory. The caller has the lease of the dataset.
 pub(crate) async fn clean_local_releases(
     connection: &Connection,
     store: &Store,
@@ -35,7 +35,7 @@ pub(crate) async fn clean_local_releases(
     clean_local(connection, checks_bodies).await
 }
 
-/// Takes the turns of the datasets that have no topic in the directory, whose pushes do not take its
+/// Takes the leases of the datasets that have no topic in the directory, whose pushes do not take its
 /// lock of publishers. Returns `None` if such a push runs, or has made a release.
 pub async fn lock_other_datasets(
     directory: &LocalDirectory,
@@ -44,7 +44,7 @@ pub async fn lock_other_datasets(
     let local_topics = directory.topics()?;
     let folder = PathBuf::from(directory.store()).join(RELEASES);
 
-    let mut turns = Vec::new();
+    let mut leases = Vec::new();
     for name in &datasets(store).await? {
         if local_topics.contains(name) {
             continue;
@@ -52,13 +52,13 @@ pub async fn lock_other_datasets(
         // The file of `PublishLease::of_dataset`, which would wait.
         let file = geoclaim_common::platform::open_lock(&folder.join(format!(".{name}.lock")));
         match file.ok().and_then(|file| FileLock::try_new(file).ok()) {
-            Some(turn) if ReleaseFiles::of(store, name).committed().await?.is_none() => {
-                turns.push(turn)
+            Some(lease) if ReleaseFiles::of(store, name).committed().await?.is_none() => {
+                leases.push(lease)
             }
             _ => return Ok(None),
         }
     }
-    Ok(Some(turns))
+    Ok(Some(leases))
 }
 
 /// Removes the bodies that a release of any dataset in the store refers to from `unused`.

@@ -3,6 +3,7 @@
 mod backups;
 mod dataset_check;
 mod derived;
+pub(crate) mod leases;
 mod leftovers;
 #[cfg(feature = "gpkg")]
 pub(crate) mod local_releases;
@@ -10,7 +11,6 @@ pub(crate) mod local_releases;
 pub(crate) mod release_log;
 mod release_sweep;
 pub(crate) mod releases;
-pub(crate) mod turns;
 
 pub use dataset_check::{CheckedDataset, DatasetCheck, check_job};
 #[cfg(feature = "gpkg")]

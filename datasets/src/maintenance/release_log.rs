@@ -26,7 +26,7 @@ pub struct ReleaseCounters {
     pub release_files_deleted: AtomicU64,
 }
 
-/// The kept releases of a dataset whose turn the sweep has.
+/// The kept releases of a dataset whose lease the sweep has.
 #[derive(Debug)]
 pub struct ReleaseLog {
     name: String,

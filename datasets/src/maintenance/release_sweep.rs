@@ -19,9 +19,9 @@ use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
 
 use super::{
     backups::backups,
+    leases::DatasetLeases,
     leftovers::{FileCount, remove_staged},
     releases::{KeepRequest, KeptReleases, SweepContext, SweptReleases},
-    turns::DatasetTurns,
 };
 use crate::{
     JobFuture, Notice, StateProgress,
@@ -106,15 +106,15 @@ impl ReleaseSweep {
             return Err(no_dataset(connection.store_url(), Some(name)));
         }
 
-        let turns = DatasetTurns::new(connection, &store);
-        // The turn without a name is taken first. It keeps new datasets waiting, so the list that
+        let leases = DatasetLeases::new(connection, &store);
+        // The lease without a name is taken first. It keeps new datasets waiting, so the list that
         // is made under it stays right.
         let work = async {
             let names = datasets(&store).await?;
-            turns.during(&names, self.sweep(&store, &names)).await
+            leases.during(&names, self.sweep(&store, &names)).await
         };
         #[cfg_attr(not(feature = "gpkg"), allow(unused_mut))]
-        let mut swept = turns.take(None).await?.during(Box::pin(work)).await?;
+        let mut swept = leases.take(None).await?.during(Box::pin(work)).await?;
 
         #[cfg(feature = "gpkg")]
         if self.deletes

@@ -323,7 +323,7 @@ impl KeptReleases {
         }
     }
 
-    /// Does the same as [`Self::find`] for a sweep that has the turn and deletes. Finishes the work
+    /// Does the same as [`Self::find`] for a sweep that has the lease and deletes. Finishes the work
     /// of a killed push first.
     pub(super) async fn prepare(
         files: ReleaseFiles,
@@ -388,7 +388,7 @@ impl KeptReleases {
         })
     }
 
-    /// Deletes the obsolete releases, and what killed or refused pushes have left. The caller has had the turn of
+    /// Deletes the obsolete releases, and what killed or refused pushes have left. The caller has had the lease of
     /// the dataset since it has found them.
     pub(super) async fn remove_obsolete(
         &self,

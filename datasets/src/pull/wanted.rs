@@ -359,7 +359,7 @@ impl PullJob {
                     fault
                 }
             })?;
-        table.make_room_for_cuts(&mut shape);
+        table.allow_multipart_for_cuts(&mut shape);
 
         // An existing layer keeps its kind of edges and its CRS where it can, unless the job asks for those
         // of the source.

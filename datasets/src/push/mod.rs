@@ -3,7 +3,7 @@
 //! `input` finds the tables of the sources, and reads their rows into temporary files. `schema`
 //! finds the shape and the ids of each. `draft` counts their changes and takes all tables together,
 //! and `guards` judges them. Only then does `commit/write.rs` store anything. `announce.rs` brings
-//! the topic to the release, if there is one. `commit/run.rs` takes these steps in the turn of the
+//! the topic to the release, if there is one. `commit/run.rs` takes these steps under the lease of the
 //! dataset, and `input/restart.rs` lets it start over.
 //!
 //! A rollback takes its tables from `draft/rollback.rs`, and a push of changes from `changes`. Each

@@ -292,7 +292,7 @@ impl ReadJob {
             reading.areas = source.areas_for(reading.areas.as_ref())?;
             let is_clipping = reading.clip_bytes().is_some();
             (reading.choice, table.schema) = choice.of_dataset(&table.schema, is_clipping)?;
-            source.make_room_for_cuts(&mut table.schema);
+            source.allow_multipart_for_cuts(&mut table.schema);
             Ok(OpenedRead {
                 table: Some(table),
                 source: Some(source.schema.clone()),

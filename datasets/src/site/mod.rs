@@ -58,10 +58,10 @@ const PAGE: &str = "index.html";
 /// Most releases on a page. Each costs a request in each push.
 const RELEASES_SHOWN: u64 = 100;
 
-/// Name of the turn to write the list and the pages of the store. No dataset can have it.
-const LIST_TURN: &str = ".list";
+/// Name of the lease for writing the list and the pages of the store. No dataset can have it.
+const LIST_LEASE: &str = ".list";
 
-/// The pages and downloads of one dataset, for a job that has its turn.
+/// The pages and downloads of one dataset, for a job that has its lease.
 #[derive(Clone, Debug)]
 pub(crate) struct DatasetSite {
     connection: Connection,
@@ -239,12 +239,12 @@ impl DatasetSite {
             .await
     }
 
-    /// Makes the list and the pages of the store from the summaries. Pushes of different datasets take turns for that.
+    /// Makes the list and the pages of the store from the summaries. Pushes of different datasets take a lease for that.
     async fn refresh_list(&self) -> Result<(), Fault> {
         let store = &self.files.0.store;
         let url = self.connection.store_url();
-        let turn = PublishLease::of_dataset(url, store, Some(LIST_TURN), &self.notices).await?;
-        turn.during(Box::pin(self.write_list())).await
+        let lease = PublishLease::of_dataset(url, store, Some(LIST_LEASE), &self.notices).await?;
+        lease.during(Box::pin(self.write_list())).await
     }
 
     /// Writes the list and the index pages of the store from the summaries of all datasets with a

@@ -206,7 +206,7 @@ impl<'a> StableFiles<'a> {
         }
 
         let key = key_of(&site.files, name);
-        // An export takes long. A writer that has lost its turn meanwhile must not go back.
+        // An export takes long. A writer that has lost its lease meanwhile must not go back.
         let later = site.files.0.key(self.latest.number + 1);
         if store::exists(&site.files.0.store, &later).await? {
             return Err(Fault::unavailable(format!(

@@ -31,9 +31,9 @@ const MAX_CELLS_OF_A_SIDE: f64 = 32_768.0;
 /// Share of marked cells above which the bbox alone is used instead of cells.
 const FULL_SHARE: f64 = 0.98;
 
-/// Encodes the cells of a raster within `bbox` in at most `room` bytes. Returns `None` if no such
+/// Encodes the cells of a raster within `bbox` in at most `max_bytes` bytes. Returns `None` if no such
 /// cells are more precise than the box.
-pub(super) fn choose(mut raster: Raster, bbox: &Bbox, room: usize) -> Option<Vec<u8>> {
+pub(super) fn choose(mut raster: Raster, bbox: &Bbox, max_bytes: usize) -> Option<Vec<u8>> {
     let longest = (bbox.unrolled_east() - bbox.west()).max(bbox.north() - bbox.south());
     while longest * f64::from(raster.level()).exp2() > MAX_CELLS_OF_A_SIDE && raster.coarsen() {}
 
@@ -49,12 +49,14 @@ pub(super) fn choose(mut raster: Raster, bbox: &Bbox, room: usize) -> Option<Vec
     let mut best = None;
     let mut best_splits = 0;
     let mut too_many = ranks.len() + 1;
-    let mut splits = ranks.len().min((room as f64 * SPLITS_PER_BYTE) as usize);
+    let mut splits = ranks
+        .len()
+        .min((max_bytes as f64 * SPLITS_PER_BYTE) as usize);
     for _ in 0..ATTEMPTS {
         let chosen = ChosenSplits::new(&candidates, &ranks, splits);
         let encoded = write(&candidates, roots, &chosen);
         let length = encoded.len().max(1);
-        if encoded.len() <= room {
+        if encoded.len() <= max_bytes {
             best = Some(encoded);
             best_splits = splits;
         } else {
@@ -63,13 +65,14 @@ pub(super) fn choose(mut raster: Raster, bbox: &Bbox, room: usize) -> Option<Vec
 
         // Estimates the next number of splits from the length of this attempt. It stays between the
         // largest number that fits and the smallest that does not.
-        let estimate = (splits as f64 * room as f64 / length as f64) as usize;
+        let estimate = (splits as f64 * max_bytes as f64 / length as f64) as usize;
         splits = estimate.clamp(
             best_splits + 1,
             too_many.saturating_sub(1).max(best_splits + 1),
         );
-        let fills_room = (length as f64) > ENOUGH_SHARE * room as f64 && length <= room;
-        if splits >= too_many || fills_room {
+        let is_nearly_full =
+            (length as f64) > ENOUGH_SHARE * max_bytes as f64 && length <= max_bytes;
+        if splits >= too_many || is_nearly_full {
             break;
         }
     }

@@ -90,10 +90,10 @@ impl Cells {
         &self.0
     }
 
-    /// Selects the cells of a trace within `bbox` and encodes them in at most `room` bytes. Returns
+    /// Selects the cells of a trace within `bbox` and encodes them in at most `max_bytes` bytes. Returns
     /// `None` if no such cells are more precise than the bbox.
-    pub(crate) fn of(trace: Trace, bbox: &Bbox, room: usize) -> Option<Self> {
-        choose::choose(trace.finish()?, bbox, room).map(|bytes| Self(bytes.into()))
+    pub(crate) fn of(trace: Trace, bbox: &Bbox, max_bytes: usize) -> Option<Self> {
+        choose::choose(trace.finish()?, bbox, max_bytes).map(|bytes| Self(bytes.into()))
     }
 }
 

@@ -4,9 +4,9 @@ use crate::{
     limits,
 };
 
-fn extent(body: &str, room: usize) -> Extent {
+fn extent(body: &str, max_bytes: usize) -> Extent {
     let options = MeasureOptions {
-        cover_bytes: room,
+        cover_bytes: max_bytes,
         ..MeasureOptions::default()
     };
     let (extent, _) = measure(body.as_bytes(), &options).unwrap();
@@ -252,16 +252,16 @@ fn cells_fit_the_room_there_is_and_more_room_says_more() {
     let body = polygon(&[&coast]);
 
     let mut last = 1.0;
-    for room in [20, 50, 100, 200, 400] {
-        let extent = extent(&body, room);
+    for max_bytes in [20, 50, 100, 200, 400] {
+        let extent = extent(&body, max_bytes);
         let cells = extent.cells.unwrap();
         assert!(
-            cells.as_bytes().len() <= room,
-            "{} bytes, at most {room} allowed",
+            cells.as_bytes().len() <= max_bytes,
+            "{} bytes, at most {max_bytes} allowed",
             cells.as_bytes().len()
         );
         let share = share(&Cover::new(extent.bbox.unwrap(), Some(&cells)).unwrap());
-        assert!(share < last, "{room}: {share}");
+        assert!(share < last, "{max_bytes}: {share}");
         last = share;
     }
 }

@@ -284,7 +284,7 @@ impl Putter {
         // Since the last attempt, other publishers or a sweep may have changed the object.
         attempt.own_write = OwnWrite::Untouched;
         // A HEAD request first saves the upload of a body that is large, or likely to exist.
-        let sends_head_first = attempt.body.claim().stored_length() >= limits::LOOK_FIRST_BYTES
+        let sends_head_first = attempt.body.claim().stored_length() >= limits::HEAD_FIRST_BYTES
             || self.waits.is_some()
             || self.shared.last_body_existed.load(Ordering::Relaxed);
         let mut object = if sends_head_first {

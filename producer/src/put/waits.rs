@@ -38,8 +38,8 @@ impl UploadWaits {
 
     /// Waits in a queue, but leaves a fifth of the event's time for the work. Under overload, each event would
     /// otherwise begin just before its end, and not even a repeat whose body is stored could succeed.
-    pub(crate) async fn in_queue<T>(self: Arc<Self>, turn: impl Future<Output = T>) -> T {
-        self.until(self.timeout - self.timeout / 5, turn).await
+    pub(crate) async fn in_queue<T>(self: Arc<Self>, permit: impl Future<Output = T>) -> T {
+        self.until(self.timeout - self.timeout / 5, permit).await
     }
 
     /// Waits until the event's time is over.

@@ -13,13 +13,13 @@ use crate::{
     state::{CurrentState, committed_offset},
 };
 
-/// Time between two looks at the bookmarks, which needs no request.
+/// Time between two polls of the bookmarks, which needs no request.
 const BOOKMARK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Pause after an outage, and while a comparison is outstanding.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// What a look at a copy has shown.
+/// What a poll of a copy has shown.
 enum CatchUpFinding {
     Answer(Result<(), Fault>),
     /// The engine must stop for this step first. The question stays open.
@@ -38,7 +38,7 @@ pub(super) async fn answer(
     let questions = &parts.status.copy.questions;
     loop {
         let number = questions.next().await;
-        match look(parts, start, selection, order).await {
+        match poll(parts, start, selection, order).await {
             Ok(CatchUpFinding::Answer(answer)) => questions.answer(number, answer),
             Ok(CatchUpFinding::Due(step)) => return step,
             Ok(CatchUpFinding::Unknown) => tokio::time::sleep(RETRY_PAUSE).await,
@@ -53,7 +53,7 @@ pub(super) async fn answer(
 
 /// Waits until the sink has the records that the topic has now, and finds out whether it is then
 /// complete.
-async fn look(
+async fn poll(
     parts: &JobParts,
     start: &RunStart,
     selection: &LiveSelection,
@@ -92,13 +92,13 @@ async fn look(
     // A copy can be wrong although it has read all records, so it may still need a load.
     let state = state.again().await?;
     #[cfg(feature = "kafka")]
-    parts.route.look(&state, &selection.areas.now()).await?;
+    parts.route.poll(&state, &selection.areas.now()).await?;
     let facts = start
         .later_facts(parts, &state, Some(&mut OtherBookmarks::new()))
         .await?;
     match parts.decide(&facts).await? {
         Step::Follow => {}
-        // The next look of the job begins that comparison, unless it is running.
+        // The next poll of the job begins that comparison, unless it is running.
         Step::Compare(_) => return Ok(CatchUpFinding::Unknown),
         step => return Ok(CatchUpFinding::Due(step)),
     }

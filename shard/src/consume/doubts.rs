@@ -5,7 +5,7 @@ use std::time::Duration;
 use geoclaim_common::clock::Stopwatch;
 use geoclaim_consumer::sink::HandlerCalls;
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Time after which the log says what the job waits for.
 const SILENT_TIME: Duration = Duration::from_secs(3);
@@ -22,6 +22,6 @@ pub(super) async fn wait_out(calls: &HandlerCalls) {
                 "waiting for requests that may still run; after a kill, one of them could undo a later change"
             );
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -23,7 +23,7 @@ use crate::{
 const WORTH_A_LOAD: i64 = 10_000;
 
 /// Time that a consumer at the end of its partitions waits for the bookmarks of the others to move.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl JobParts {
     /// Returns whether the sink is a topic that was recreated or handed over during this run.
@@ -244,10 +244,12 @@ impl RunStart {
                 .min(now.span.offsets.get(id).map_or(0, |now| now.end));
         }
 
-        Ok(match records_behind(&bookmarks, &target, PATIENCE).await? {
-            Some(records) => records > 0,
-            None => !target.span.is_new(),
-        })
+        Ok(
+            match records_behind(&bookmarks, &target, CATCH_UP_TIMEOUT).await? {
+                Some(records) => records > 0,
+                None => !target.span.is_new(),
+            },
+        )
     }
 }
 

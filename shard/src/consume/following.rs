@@ -1,4 +1,4 @@
-//! One run of the engine, and what a consumer does beside it: it looks at the topic, compares its copy,
+//! One run of the engine, and what a consumer does beside it: it polls the topic, compares its copy,
 //! and answers questions.
 
 use std::{
@@ -29,13 +29,13 @@ use crate::{
     state::StateWatch,
 };
 
-/// Time between two looks of a running consumer at its topic.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between two polls of the topic by a running consumer.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time between two checkpoints of the offsets of a running job, which may be killed before its last one.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Time for which a job that is stopped waits for its last look at the snapshots.
+/// Time for which a job that is stopped waits for its last poll of the snapshots.
 const CLOSING_TIME: Duration = Duration::from_secs(2);
 
 /// Time between two prunings of the ledger.
@@ -60,7 +60,7 @@ impl<'a> EngineRun<'a> {
         }
     }
 
-    /// Looks at the topic and the copy beside a running engine. Returns the step for which it must stop.
+    /// Polls the topic and the copy beside a running engine. Returns the step for which it must stop.
     async fn watch(&self, topic: &mut StateWatch, order: Option<&OrderedRun>) -> Step {
         let Self { parts, start, .. } = *self;
         let mut others = OtherBookmarks::new();
@@ -68,14 +68,14 @@ impl<'a> EngineRun<'a> {
         let mut last_pruning: Option<Stopwatch> = None;
         let mut last_checkpoint = Stopwatch::start();
         // The first checkpoint comes early, so that a job that has caught up is soon silent.
-        let mut saving_pause = LOOK_INTERVAL;
+        let mut saving_pause = POLL_INTERVAL;
         let mut comparisons = LiveComparisons::new(parts, start, &self.budgets);
 
         loop {
             let state = &topic.state;
             #[cfg(feature = "kafka")]
             parts.route.watch(state, &self.control.selection).await;
-            let look = async {
+            let poll = async {
                 // Another member removes its stamp when it ends.
                 if start.is_stamped(parts) {
                     parts.open_run().await?;
@@ -83,7 +83,7 @@ impl<'a> EngineRun<'a> {
                 let facts = start.later_facts(parts, state, Some(&mut others)).await?;
                 parts.decide(&facts).await
             };
-            match look.await {
+            match poll.await {
                 Ok(Step::Follow) => comparisons.note_none_due(),
                 // Another member can have compared the copy with a newer snapshot.
                 Ok(_) if !is_listing_current => {
@@ -113,15 +113,15 @@ impl<'a> EngineRun<'a> {
 
             tokio::select! {
                 kind = comparisons.difference() => return Step::Load(kind),
-                () = tokio::time::sleep(LOOK_INTERVAL) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
-            is_listing_current = topic.look().await;
+            is_listing_current = topic.poll().await;
         }
     }
 
     /// Updates the status of a stopped job from the latest snapshot. A load that this calls for is left
     /// to the next run.
-    async fn look_last(&self, topic: &StateWatch) -> Result<(), Fault> {
+    async fn poll_last(&self, topic: &StateWatch) -> Result<(), Fault> {
         let Self { parts, start, .. } = *self;
         if topic.state.snapshots.list().await?.numbers != topic.state.list.numbers {
             let state = topic.state.again().await?;
@@ -263,7 +263,7 @@ impl<'a> EngineRun<'a> {
         status.copy.is_paused.store(true, Ordering::Relaxed);
 
         if control.is_stopped() && !parts.has_end() {
-            drop(tokio::time::timeout(CLOSING_TIME, Box::pin(self.look_last(&topic))).await);
+            drop(tokio::time::timeout(CLOSING_TIME, Box::pin(self.poll_last(&topic))).await);
         }
         if let Some(order) = &order {
             parts.show_gap_of(order);

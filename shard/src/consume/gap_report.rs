@@ -10,11 +10,11 @@ use crate::{
     state::{CurrentState, GroupGaps},
 };
 
-/// Time between two looks at the verdict of the job. Only a new verdict causes a request.
+/// Time between two polls of the verdict of the job. Only a new verdict causes a request.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Time for one attempt. An outage of the store must not hold up the end of the job.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct GapReport {
     status: ConsumeStatus,
@@ -56,7 +56,7 @@ impl GapReport {
             Some(CopyGap::FailedFeatures | CopyGap::LateCalls) => !self.has_checkpoints,
             gap => gap.is_some(),
         };
-        match tokio::time::timeout(PATIENCE, self.gaps.mark(is_incomplete)).await {
+        match tokio::time::timeout(ATTEMPT_TIMEOUT, self.gaps.mark(is_incomplete)).await {
             Ok(Ok(())) => self.saved_verdict = verdict,
             Ok(Err(fault)) if fault.kind != FaultKind::Unavailable => {
                 telemetry::minor_failure("save whether the copy is complete", &fault);

@@ -136,13 +136,13 @@ pub struct ConsumeJob {
     /// The chosen tables of a template; `None` for all.
     tables: Option<BTreeSet<String>>,
     /// `None` unless the job serves one table of a template.
-    share: Option<TableShare>,
+    assignment: Option<TableAssignment>,
     turns: turns::LoadTurns,
 }
 
 /// What the job of a table gets from that of its template.
 #[derive(Clone, Debug)]
-struct TableShare {
+struct TableAssignment {
     /// Its group at the brokers.
     group: String,
     budgets: BodyBudgets,
@@ -261,7 +261,7 @@ impl ConsumeJob {
             concurrent_calls: 1,
             token: None,
             tables: None,
-            share: None,
+            assignment: None,
             turns: turns::LoadTurns::default(),
         }
     }
@@ -283,8 +283,8 @@ impl ConsumeJob {
 
     /// Returns the budgets for the bodies of one run.
     fn budgets(&self) -> BodyBudgets {
-        match &self.share {
-            Some(share) => share.budgets.clone(),
+        match &self.assignment {
+            Some(assignment) => assignment.budgets.clone(),
             None => self.settings.budgets(),
         }
     }

@@ -3,7 +3,7 @@
 use geoclaim_common::{Fault, Setting, stream::ReplayFrom};
 use geoclaim_consumer::resolve::BodyBudgets;
 
-use super::{ConsumeJob, GivenSink, TableShare};
+use super::{ConsumeJob, GivenSink, TableAssignment};
 use crate::{
     sink::SinkUrl,
     template::{TABLE_PLACEHOLDER, is_table_name},
@@ -127,9 +127,9 @@ impl ConsumeJob {
         if !has_own_group {
             group += &format!(".{table}");
         }
-        job.share = Some(TableShare {
+        job.assignment = Some(TableAssignment {
             group,
-            budgets: budgets.share(),
+            budgets: budgets.with_quota(),
             record_bytes,
         });
         job

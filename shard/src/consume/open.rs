@@ -356,9 +356,9 @@ impl ConsumeJob {
             ..SourceSettings::default()
         };
 
-        if let Some(share) = &self.share {
-            source.group.clone_from(&share.group);
-            source.in_flight_bytes = share.record_bytes;
+        if let Some(assignment) = &self.assignment {
+            source.group.clone_from(&assignment.group);
+            source.in_flight_bytes = assignment.record_bytes;
         }
         if self.uncommitted.is_some() {
             source.group += &format!(".from-state.{}", new_run());
@@ -422,10 +422,10 @@ impl ConsumeJob {
             .settings(self.settings.clone())
             .order(self.order)
             .cache(self.cache.take())
-            .waits_for_room(input.is_some() && !self.has_end())
+            .waits_for_disk_space(input.is_some() && !self.has_end())
             .removal_guard(Some(guard))
             .without_closing();
-        if self.share.is_some() {
+        if self.assignment.is_some() {
             // Also the loads of a table stay within the common budget.
             engine = engine.budgets(self.budgets());
         }

@@ -21,19 +21,19 @@ use crate::{
     topics::wait_for_transactions,
 };
 
-/// Time between two looks of a job that lists the folder only for this.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between two polls of a job that lists the folder only for this.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Time between two looks of a running job at the offsets of the router.
+/// Time between two polls of the router's offsets by a running job.
 const LAG_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Time for which the last look of a job waits for the store.
+/// Time for which the last poll of a job waits for the store.
 const CLOSING_TIME: Duration = Duration::from_secs(10);
 
 /// The same if no router is known to fill the topic.
 const BRIEF_CLOSING_TIME: Duration = Duration::from_secs(2);
 
-/// Pause of the last look after an outage.
+/// Pause of the last poll after an outage.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Compares the areas of a job with the route of its topic, and shows the result in its status.
@@ -42,12 +42,12 @@ pub(super) struct RouteWatch {
     status: ConsumeStatus,
     /// Such a job stays incomplete, because a resync sends the missing features after its end.
     has_end: bool,
-    last: Mutex<RouteLook>,
+    last: Mutex<RoutePoll>,
 }
 
-/// What the last look has compared, and found.
+/// What the last poll has compared, and found.
 #[derive(Debug)]
-struct RouteLook {
+struct RoutePoll {
     state: CurrentState,
     /// `None` while the route is unread.
     areas: Option<Arc<AreaSet>>,
@@ -57,7 +57,7 @@ struct RouteLook {
     cause: Option<String>,
 }
 
-impl RouteLook {
+impl RoutePoll {
     fn is_regional(&self) -> bool {
         self.route.is_some() || self.cause.is_some()
     }
@@ -73,7 +73,7 @@ impl RouteLook {
         state: &CurrentState,
         areas: &Arc<AreaSet>,
     ) -> Result<Option<String>, Fault> {
-        // Until the file is read, each look must try again.
+        // Until the file is read, each poll must try again.
         self.areas = None;
         let stored_route = TopicRoute::of(state).await?;
         // A known route stays if its file is missing, as while the store is not mounted.
@@ -95,7 +95,7 @@ impl RouteLook {
 }
 
 impl RouteWatch {
-    /// Takes the first look.
+    /// Makes the first poll.
     pub(super) async fn open(
         status: &ConsumeStatus,
         state: &CurrentState,
@@ -105,19 +105,19 @@ impl RouteWatch {
         let watch = Self {
             status: status.clone(),
             has_end,
-            last: Mutex::new(RouteLook {
+            last: Mutex::new(RoutePoll {
                 state: state.clone(),
                 areas: None,
                 route: None,
                 cause: None,
             }),
         };
-        watch.look(state, areas).await?;
+        watch.poll(state, areas).await?;
         Ok(watch)
     }
 
     /// Compares areas with the route of a state. Fails only in an outage.
-    pub(super) async fn look(
+    pub(super) async fn poll(
         &self,
         state: &CurrentState,
         areas: &Arc<AreaSet>,
@@ -156,19 +156,19 @@ impl RouteWatch {
         Ok(())
     }
 
-    /// Does the same for the latest selection, and leaves an outage to the next look.
+    /// Does the same for the latest selection, and leaves an outage to the next poll.
     pub(super) async fn watch(&self, state: &CurrentState, selection: &LiveSelection) {
-        if let Err(fault) = self.look(state, &selection.areas.now()).await {
+        if let Err(fault) = self.poll(state, &selection.areas.now()).await {
             telemetry::minor_failure("read the routed area", &fault);
         }
     }
 
-    /// Looks regularly, for a job that has no other occasion.
+    /// Polls regularly, for a job that has no other occasion.
     pub(super) async fn follow(&self, selection: &LiveSelection) -> Infallible {
         let mut topic = StateWatch::new(self.last.lock().await.state.clone());
         while self.last.lock().await.can_be_regional() {
-            tokio::time::sleep(LOOK_INTERVAL).await;
-            topic.look().await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+            topic.poll().await;
             self.watch(&topic.state, selection).await;
         }
         pending().await
@@ -205,7 +205,7 @@ impl RouteWatch {
         }
     }
 
-    /// Takes the last look, after the last record.
+    /// Makes the last poll, after the last record.
     ///
     /// # Errors
     /// Fails if the store does not tell whether a regional topic still has the areas.
@@ -220,7 +220,7 @@ impl RouteWatch {
         let is_regional = last.is_regional();
         drop(last);
 
-        let looking = self.look_with_retries(state, &areas);
+        let looking = self.poll_with_retries(state, &areas);
         if is_regional {
             tokio::time::timeout(CLOSING_TIME, looking).await.map_err(|_| {
                 Fault::unavailable(format!(
@@ -249,18 +249,18 @@ impl RouteWatch {
         fault
     }
 
-    /// Looks at the store alone, until that answers.
-    async fn look_with_retries(
+    /// Polls the store alone, until that answers.
+    async fn poll_with_retries(
         &self,
         mut state: CurrentState,
         areas: &Arc<AreaSet>,
     ) -> Result<(), Fault> {
         loop {
-            let look = async {
+            let poll = async {
                 state.list = state.snapshots.list().await?;
-                self.look(&state, areas).await
+                self.poll(&state, areas).await
             };
-            match look.await {
+            match poll.await {
                 Err(fault) if fault.kind == FaultKind::Unavailable => {
                     telemetry::minor_failure("read the routed area", &fault);
                     tokio::time::sleep(RETRY_PAUSE).await;

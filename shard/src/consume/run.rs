@@ -87,7 +87,7 @@ impl SinkJob {
         let has_end = job.has_end();
         let types = self.parts.types.clone();
         // The tables of a template share their file, so the job of the template merges its log.
-        let url = if job.share.is_none() {
+        let url = if job.assignment.is_none() {
             job.url().cloned()
         } else {
             None
@@ -321,7 +321,7 @@ impl SinkJob {
         let mut needs_check = parts.kind.is_copy() && parts.reading() != Reading::PartialReplay;
         let mut is_first = true;
         while needs_check {
-            let look = async {
+            let poll = async {
                 let state = if std::mem::take(&mut is_first) {
                     start.state.again().await?
                 } else {
@@ -334,7 +334,7 @@ impl SinkJob {
             let (step, state) = tokio::select! {
                 biased;
                 () = control.stopped() => return Ok(Step::Done),
-                outcome = look => outcome?,
+                outcome = poll => outcome?,
             };
 
             match (step, state.damage.clone()) {
@@ -365,7 +365,7 @@ impl SinkJob {
         #[cfg(feature = "kafka")]
         parts
             .route
-            .look(&state, &parts.context.selection.areas)
+            .poll(&state, &parts.context.selection.areas)
             .await?;
         // The group may have committed its old offsets in the new topic.
         if !state.span.has_id(&self.start.state.span.id) {

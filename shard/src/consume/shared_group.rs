@@ -26,7 +26,7 @@ pub(super) struct OtherBookmark {
     first_committed: Option<i64>,
 }
 
-/// Returns whether the group gives records to another sink. `others` has the bookmarks of the look before.
+/// Returns whether the group gives records to another sink. `others` has the bookmarks of the poll before.
 pub(super) async fn is_group_shared(
     parts: &JobParts,
     bookmarks: &Bookmarks,
@@ -76,12 +76,12 @@ pub(super) async fn is_group_shared(
             continue;
         }
         // An offset that moves on has a reader. One that stays may be that of a killed member.
-        let patience = if committed > *other.first_committed.get_or_insert(committed) {
+        let timeout = if committed > *other.first_committed.get_or_insert(committed) {
             CATCHING_UP
         } else {
             CATCHING_UP + session_timeout(parts)
         };
-        is_shared |= other.since.elapsed() >= patience;
+        is_shared |= other.since.elapsed() >= timeout;
     }
 
     let mut loads = parts.loads.lock();

@@ -31,7 +31,7 @@ struct StallDisplay<'a> {
     status: &'a ConsumeStatus,
     gauges: JobGauges,
     warnings: LogLimit,
-    /// Step of the work on the state at the last look, with its count and its total.
+    /// Step of the work on the state at the last poll, with its count and its total.
     step: Option<(&'static str, u64, Option<u64>)>,
     bytes_read: u64,
 }

@@ -90,7 +90,7 @@ impl RunStart {
         }
 
         start.positions = parts.status.positions().await?;
-        if job.share.is_some()
+        if job.assignment.is_some()
             && job.replay.is_none()
             && start
                 .positions

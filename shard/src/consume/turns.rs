@@ -11,7 +11,7 @@ use crate::StateProgress;
 const TURNS: usize = 4;
 
 /// Time without progress after which a table gives up its turn. Its work goes on, but delays no other.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The turns of a job. By default, it needs none.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,7 @@ impl LoadTurns {
             let mark = || (progress.step(), progress.bytes_read());
             loop {
                 let before = mark();
-                tokio::time::sleep(PATIENCE).await;
+                tokio::time::sleep(STALL_TIMEOUT).await;
                 if mark() == before {
                     break;
                 }

@@ -8,13 +8,13 @@ use geoclaim_consumer::sink::Sink;
 use super::status::ConsumeStatus;
 use crate::CopyGap;
 
-/// Minimum pause between two looks.
+/// Minimum pause between two polls.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Ratio of a pause to the look before it, which can read the whole table.
+/// Ratio of a pause to the poll before it, which can read the whole table.
 const PAUSE_RATIO: u32 = 20;
 
-async fn look(sink: &dyn Sink, status: &ConsumeStatus) -> Result<(), Fault> {
+async fn poll(sink: &dyn Sink, status: &ConsumeStatus) -> Result<(), Fault> {
     if let Some(check) = sink.replica().and_then(|replica| replica.layer_check()) {
         status.show_side_gap(CopyGap::UnfilledColumn, check.has_unfilled_column().await?);
     }
@@ -26,7 +26,7 @@ pub(super) async fn watch(sink: &dyn Sink, status: &ConsumeStatus) -> Infallible
     loop {
         tokio::time::sleep(pause).await;
         let started = Stopwatch::start();
-        pause = match look(sink, status).await {
+        pause = match poll(sink, status).await {
             Ok(()) => PAUSE.max(started.elapsed() * PAUSE_RATIO),
             Err(fault) => {
                 telemetry::minor_failure("check the attribute columns", &fault);
@@ -38,11 +38,11 @@ pub(super) async fn watch(sink: &dyn Sink, status: &ConsumeStatus) -> Infallible
 
 /// Closes the sink. That makes a last attempt to fill the columns, whose result counts.
 pub(super) async fn close(sink: &dyn Sink, status: &ConsumeStatus) -> Result<(), Fault> {
-    // After an outage, the job has its own error, or the last look stands.
-    drop(tokio::time::timeout(PAUSE, look(sink, status)).await);
+    // After an outage, the job has its own error, or the last poll stands.
+    drop(tokio::time::timeout(PAUSE, poll(sink, status)).await);
     sink.close().await?;
     if status.has_side_gap(CopyGap::UnfilledColumn) {
-        look(sink, status).await?;
+        poll(sink, status).await?;
         sink.close().await?;
     }
     Ok(())

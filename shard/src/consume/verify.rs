@@ -10,8 +10,8 @@ use crate::state::route::{TopicRoute, routed_state};
 use crate::{
     CopyGap, JobFuture, StateProgress, Verified,
     copy::{
-        BOOKMARK_PATIENCE, CopyContext, CopyTypes, Depth, Findings, LoadEnd, LoadKind,
-        RegionalCopy, records_behind, without_applied_changes,
+        BOOKMARK_TIMEOUT, CopyContext, CopyTypes, Depth, Findings, LoadEnd, LoadKind, RegionalCopy,
+        records_behind, without_applied_changes,
     },
     notice::{COMPLETING, NoticeList},
     parts::Snapshots,
@@ -135,8 +135,8 @@ impl VerifyJob {
         let knows_group = self.job.group.is_some() || self.job.name.is_none();
         if self.repairs && knows_group && verified.is_equal() {
             let snapshots = Snapshots::of(&context.store, connection.topic_name(), local_id);
-            let group = match &self.job.share {
-                Some(share) => share.group.clone(),
+            let group = match &self.job.assignment {
+                Some(assignment) => assignment.group.clone(),
                 None => self.job.group_name(),
             };
             let gaps = GroupGaps::of(snapshots, &group);
@@ -210,7 +210,7 @@ async fn verify(
     check_route(context, &state).await?;
 
     let behind = match context.bookmarks(&state).await? {
-        Some(bookmarks) => records_behind(&bookmarks, &state, BOOKMARK_PATIENCE).await?,
+        Some(bookmarks) => records_behind(&bookmarks, &state, BOOKMARK_TIMEOUT).await?,
         None => None,
     };
     let (findings, other_rows) = context

@@ -12,7 +12,7 @@ use super::{
     context::CopyContext,
     later::without_applied_changes,
     load::LoadKind,
-    position::{BOOKMARK_PATIENCE, position_within, records_behind},
+    position::{BOOKMARK_TIMEOUT, position_within, records_behind},
     reconcile::Depth,
     stamp::CopyStamp,
     status::RegionalCopy,
@@ -83,7 +83,7 @@ impl CopyContext {
             return Ok(LiveCheckEnd::Outdated);
         };
         // A copy without a position for its areas needs a load.
-        let Some(behind) = records_behind(&bookmarks, &state, BOOKMARK_PATIENCE).await? else {
+        let Some(behind) = records_behind(&bookmarks, &state, BOOKMARK_TIMEOUT).await? else {
             return Ok(LiveCheckEnd::Different);
         };
         let is_whole = behind == 0;

@@ -13,7 +13,7 @@ use super::{
     position::position_in_tail,
     reconcile::Depth,
     stamp::CopyStamp,
-    status::{LoadTurn, RegionalCopy},
+    status::{LoadLease, RegionalCopy},
 };
 use crate::{
     CopyGap, Notice,
@@ -59,17 +59,17 @@ impl CopyContext {
         kind: LoadKind,
         stop: impl Future<Output = ()>,
     ) -> Result<LoadEnd, Fault> {
-        let Some(turn) = copy.begin_load().await? else {
+        let Some(lease) = copy.begin_load().await? else {
             return Ok(LoadEnd::Left);
         };
         let result = tokio::select! {
-            result = self.compare_if_readable(copy, &turn, kind) => result,
-            fenced = turn.beat() => Err(fenced),
+            result = self.compare_if_readable(copy, &lease, kind) => result,
+            fenced = lease.beat() => Err(fenced),
             () = stop => Ok(LoadEnd::Left),
         };
 
         if !matches!(result, Ok(LoadEnd::Compared { .. })) {
-            turn.abandon(kind == LoadKind::Routine).await;
+            lease.abandon(kind == LoadKind::Routine).await;
         }
         // Only after the load has ended, because it could send no heartbeat while an index is built.
         if result.as_ref().is_ok_and(|end| *end != LoadEnd::Left)
@@ -89,14 +89,14 @@ impl CopyContext {
     async fn compare_if_readable(
         &self,
         copy: &RegionalCopy,
-        turn: &LoadTurn<'_>,
+        lease: &LoadLease<'_>,
         kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
         let current = self.current_state().await?;
         let current = self.with_release(current).await?;
         let is_precaution =
             matches!(kind, LoadKind::Events | LoadKind::Routine) && current.ahead.is_none();
-        match self.compare(&current, copy, turn, kind).await {
+        match self.compare(&current, copy, lease, kind).await {
             // An erase does not leave a replaced snapshot for a day.
             Err(fault) if fault.kind == FaultKind::Corrupt && current.is_deleted().await? => {
                 Err(Fault::unavailable(
@@ -145,7 +145,7 @@ impl CopyContext {
         &self,
         current: &CurrentState,
         copy: &RegionalCopy,
-        turn: &LoadTurn<'_>,
+        lease: &LoadLease<'_>,
         kind: LoadKind,
     ) -> Result<LoadEnd, Fault> {
         let before = self.counters.report(0.0);
@@ -187,7 +187,7 @@ impl CopyContext {
 
         // Such a load gives the copy a new position, so its old bookmarks are deleted first.
         if moves_to_end {
-            turn.forget(&self.identity(&state)).await?;
+            lease.forget(&self.identity(&state)).await?;
         }
         let far_bytes = region.far_bytes;
         let (_, unowned_rows) = self.reconcile(copy, region, depth, true).await?;
@@ -222,19 +222,20 @@ impl CopyContext {
         } else {
             CopyPhase::Current
         };
-        turn.finish(phase, |stamp| {
-            stamp.basis = current.basis();
-            stamp.last_record = last_record;
-            stamp.known_since_ms = Some(latest.as_millis());
-            stamp.checked = checked.clone();
-            // A comparison of values has stored all other histories.
-            stamp.may_lack_versions = has_omitted || (stamp.may_lack_versions && !reads_values);
-            if reads_values {
-                stamp.compared = compared.clone();
-                stamp.open_run = None;
-            }
-        })
-        .await?;
+        lease
+            .finish(phase, |stamp| {
+                stamp.basis = current.basis();
+                stamp.last_record = last_record;
+                stamp.known_since_ms = Some(latest.as_millis());
+                stamp.checked = checked.clone();
+                // A comparison of values has stored all other histories.
+                stamp.may_lack_versions = has_omitted || (stamp.may_lack_versions && !reads_values);
+                if reads_values {
+                    stamp.compared = compared.clone();
+                    stamp.open_run = None;
+                }
+            })
+            .await?;
         self.counters
             .may_lack_versions
             .fetch_and(!reads_values, Ordering::Relaxed);

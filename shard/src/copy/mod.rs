@@ -37,7 +37,7 @@ pub(crate) use load::{LoadEnd, LoadKind};
 #[cfg(feature = "kafka")]
 pub(crate) use output::Output;
 pub(crate) use owners::{KnownOwner, LayerAddress, names_of_copies};
-pub(crate) use position::{BOOKMARK_PATIENCE, position_in_tail, records_behind};
+pub(crate) use position::{BOOKMARK_TIMEOUT, position_in_tail, records_behind};
 pub(crate) use reconcile::{Depth, Findings};
 pub(crate) use stamp::CopyStamp;
 pub(crate) use status::{DoubtingWriter, RegionalCopy};

@@ -8,7 +8,7 @@ use geoclaim_consumer::Bookmarks;
 use crate::state::CurrentState;
 
 /// Time within which the bookmarks of a running consumer move.
-pub(crate) const BOOKMARK_PATIENCE: Duration = Duration::from_millis(1_500);
+pub(crate) const BOOKMARK_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Returns whether the copy has bookmarks, and all of them are for its areas.
 fn has_position(bookmarks: &Bookmarks) -> bool {
@@ -54,11 +54,11 @@ pub(super) fn position_within(
 }
 
 /// Returns how many records of a state the copy has not read; `None` if it has no position for its
-/// areas. Waits while the bookmarks move at least once within `patience`.
+/// areas. Waits while the bookmarks move at least once within `timeout`.
 pub(crate) async fn records_behind(
     bookmarks: &Bookmarks,
     state: &CurrentState,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Option<u64>, Fault> {
     let count = || {
         let unread = state
@@ -71,7 +71,7 @@ pub(crate) async fn records_behind(
 
     let mut behind = count();
     let mut last_move = Stopwatch::start();
-    while behind > Some(0) && last_move.elapsed() < patience {
+    while behind > Some(0) && last_move.elapsed() < timeout {
         tokio::time::sleep(Duration::from_millis(100)).await;
         bookmarks.refresh().await?;
         if count() != behind {

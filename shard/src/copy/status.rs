@@ -161,7 +161,7 @@ impl RegionalCopy {
     }
 
     /// Fences all other writers. Returns `None` if another load is running.
-    pub(super) async fn begin_load(&self) -> Result<Option<LoadTurn<'_>>, Fault> {
+    pub(super) async fn begin_load(&self) -> Result<Option<LoadLease<'_>>, Fault> {
         let before = self.status("").await?.phase;
         let token = token();
         let has_begun = self
@@ -171,7 +171,7 @@ impl RegionalCopy {
             })
             .await?;
         self.replica()?.bind(self.dataset, token);
-        Ok(has_begun.then_some(LoadTurn {
+        Ok(has_begun.then_some(LoadLease {
             copy: self,
             token,
             before,
@@ -180,13 +180,13 @@ impl RegionalCopy {
 }
 
 /// The right of one process to load a copy.
-pub(super) struct LoadTurn<'a> {
+pub(super) struct LoadLease<'a> {
     copy: &'a RegionalCopy,
     token: i64,
     before: CopyPhase,
 }
 
-impl LoadTurn<'_> {
+impl LoadLease<'_> {
     async fn update(
         &self,
         forgets: Option<&str>,

@@ -1,7 +1,7 @@
 //! Gives a copy the types of its source, which a publisher stores in the [writer's file](crate::writers).
 //!
 //! The publisher stores them before the records that need them. So a job reads the file again before a batch whose
-//! properties it does not expect. A regular look finds all other changes, and corrects what had to be guessed.
+//! properties it does not expect. A regular poll finds all other changes, and corrects what had to be guessed.
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
@@ -15,14 +15,14 @@ use parking_lot::Mutex;
 use super::{CopyContext, RegionalCopy};
 use crate::{state::CurrentState, writers::WriterFile};
 
-/// Pause between two looks at the file after a change, whose rows are still arriving. It doubles.
+/// Pause between two polls of the file after a change, whose rows are still arriving. It doubles.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
 
-/// Pause between two looks while nothing changes.
+/// Pause between two polls while nothing changes.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Maximum wait of a running job for the file.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Ratio of a pause to the attempt before it, which can read or lock the whole table.
 const PAUSE_RATIO: u32 = 20;
@@ -39,7 +39,7 @@ pub(crate) struct CopyTypes {
     file: WriterFile,
     copy: RegionalCopy,
     known: Mutex<KnownTypes>,
-    /// The end of the last attempt and the pause after it, while a column differs. Is locked during a look.
+    /// The end of the last attempt and the pause after it, while a column differs. Is locked during a poll.
     retry: tokio::sync::Mutex<Option<(Stopwatch, Duration)>>,
 }
 
@@ -76,8 +76,8 @@ impl CopyTypes {
     }
 
     /// Returns the columns of the source. A layer with several topics takes none, because they could disagree.
-    pub(crate) async fn read(&self, patience: Duration) -> Result<Vec<DatabaseColumn>, Fault> {
-        let types = match tokio::time::timeout(patience, self.file.read()).await {
+    pub(crate) async fn read(&self, timeout: Duration) -> Result<Vec<DatabaseColumn>, Fault> {
+        let types = match tokio::time::timeout(timeout, self.file.read()).await {
             Ok(Ok(entry)) => entry.types,
             Ok(Err(fault)) if fault.kind == FaultKind::Unavailable => return Err(fault),
             // Without the right to list, a bucket also refuses the request for a missing file.
@@ -108,27 +108,27 @@ impl CopyTypes {
 
     pub(crate) async fn watch(&self) -> Infallible {
         loop {
-            self.look().await;
-            let since_look = Stopwatch::start();
+            self.poll().await;
+            let since_poll = Stopwatch::start();
             loop {
                 tokio::time::sleep(FIRST_PAUSE).await;
-                if since_look.elapsed() >= IDLE_PAUSE.min(self.known.lock().age.elapsed() / 2) {
+                if since_poll.elapsed() >= IDLE_PAUSE.min(self.known.lock().age.elapsed() / 2) {
                     break;
                 }
             }
         }
     }
 
-    /// Follows the types if it can. Otherwise the sink guesses, until a later look succeeds.
-    async fn look(&self) {
-        if let Err(fault) = self.follow(PATIENCE).await {
+    /// Follows the types if it can. Otherwise the sink guesses, until a later poll succeeds.
+    async fn poll(&self) {
+        if let Err(fault) = self.follow(READ_TIMEOUT).await {
             telemetry::minor_failure("give the columns the types of the source", &fault);
         }
     }
 
-    async fn follow(&self, patience: Duration) -> Result<(), Fault> {
+    async fn follow(&self, timeout: Duration) -> Result<(), Fault> {
         let mut retry = self.retry.lock().await;
-        let columns = self.read(patience).await?;
+        let columns = self.read(timeout).await?;
         let has_changed = columns != self.known.lock().columns;
         if has_changed {
             *retry = None;
@@ -180,7 +180,7 @@ impl BatchHook for CopyTypes {
     async fn prepare(&self, batch: &[Change]) {
         let has_surprise = self.known.lock().has_surprise(batch);
         if has_surprise {
-            self.look().await;
+            self.poll().await;
             let mut known = self.known.lock();
             let unexpected = unexpected_properties(&known.columns, batch);
             known.unexpected.get_or_insert_default().extend(unexpected);

@@ -4,7 +4,7 @@
 //! harmless unless there is such a member, which the last write of the checkpoint shows. The
 //! features of such calls then go into the successor's checkpoint, before this member joins the group
 //! again. After that rebalance, the successor saves its checkpoints, and so finds them. If
-//! this member ends instead, the successor finds them with its next look at its checkpoints.
+//! this member ends instead, the successor finds them with its next poll of its checkpoints.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) const RELEASE_TIME: Duration = Duration::from_secs(10);
 /// Pause between two attempts to store late calls at the end of a run.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(500);
 
-/// Time between two looks at a running call.
+/// Time between two polls of a running call.
 pub(super) const CALL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl OrderedRun {

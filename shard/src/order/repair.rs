@@ -15,12 +15,12 @@ use crate::{
     topics::partitioning::partition_of_key,
 };
 
-/// Time between two looks at the group.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two polls of the group.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Number of looks in a row at which the group must have no member, or have tried all features, before the wait ends.
+/// Number of polls in a row in which the group must have no member, or have tried all features, before the wait ends.
 /// A fenced member leaves its group for a moment, and a retry leaves a feature with a later record to the engine.
-const IDLE_LOOKS: u32 = 8;
+const IDLE_POLLS: u32 = 8;
 
 /// A group whose checkpoints can take features.
 pub(crate) struct GroupRepair {
@@ -72,7 +72,7 @@ impl GroupRepair {
         let mut listed: Vec<_> = self.files.iter().zip(lists).collect();
         listed.retain(|(_, list)| !list.is_empty());
 
-        let mut idle_looks = if self.has_members()? { 0 } else { IDLE_LOOKS };
+        let mut idle_polls = if self.has_members()? { 0 } else { IDLE_POLLS };
         let name = new_run();
         for (file, list) in &listed {
             let add = |stored: Option<PartitionCheckpoint>| {
@@ -91,8 +91,8 @@ impl GroupRepair {
         }
 
         let mut pending = features.len();
-        while pending > 0 && idle_looks < IDLE_LOOKS {
-            std::thread::sleep(LOOK_INTERVAL);
+        while pending > 0 && idle_polls < IDLE_POLLS {
+            std::thread::sleep(POLL_INTERVAL);
             pending = 0;
             let mut awaits_retry = false;
             for (file, list) in &listed {
@@ -102,7 +102,7 @@ impl GroupRepair {
                 awaits_retry |= gaps.awaits_retry;
             }
             let is_working = awaits_retry && self.has_members()?;
-            idle_looks = if is_working { 0 } else { idle_looks + 1 };
+            idle_polls = if is_working { 0 } else { idle_polls + 1 };
         }
         Ok((features.len() - pending) as u64)
     }

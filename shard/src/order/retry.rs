@@ -31,8 +31,8 @@ use crate::{
     },
 };
 
-/// Time between two looks at the lists of failed features, which needs no request.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// Time between two polls of the lists of failed features, which needs no request.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When each failed feature gets its next attempt.
 struct RetrySchedule {
@@ -100,7 +100,7 @@ impl OrderedRun {
             let due = Arc::new(schedule.due());
             // A plain topic has no state to take the changes from.
             if due.is_empty() || !self.has_state {
-                let _ = tokio::time::timeout(LOOK_INTERVAL, self.taken_over.notified()).await;
+                let _ = tokio::time::timeout(POLL_INTERVAL, self.taken_over.notified()).await;
                 continue;
             }
             if let Err(fault) = self.retry(&due, budgets).await {
@@ -241,7 +241,7 @@ mod tests {
                 retries.push(minute);
                 schedule.retried(&due);
             }
-            tokio::time::advance(LOOK_INTERVAL).await;
+            tokio::time::advance(POLL_INTERVAL).await;
         }
         (attempts, retries)
     }

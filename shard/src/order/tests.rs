@@ -310,9 +310,9 @@ async fn a_call_that_outlasts_its_release_is_a_gap_only_if_another_member_has_be
         slow.take_over(0).await.unwrap();
         let mut changes = slow.admit(&log, 2);
         let later = Arc::new(changes.split_off(1));
-        let gate = Arc::new(SlowSink(tokio::sync::Semaphore::new(0)));
+        let slow_sink = Arc::new(SlowSink(tokio::sync::Semaphore::new(0)));
         let sink = OrderedSink {
-            sink: gate.clone(),
+            sink: slow_sink.clone(),
             ..OrderedSink::of(&slow.run)
         };
 
@@ -323,7 +323,7 @@ async fn a_call_that_outlasts_its_release_is_a_gap_only_if_another_member_has_be
             if has_successor {
                 member(&log, store.clone()).take_over(0).await.unwrap();
             }
-            gate.0.add_permits(2);
+            slow_sink.0.add_permits(2);
         };
         let (effects, ()) = tokio::join!(biased; sink.apply(Arc::new(changes)), lose);
         assert_eq!(effects.unwrap(), [Effect::Applied]);

@@ -22,7 +22,7 @@ impl OrderedRun {
         loop {
             tokio::time::sleep(UPKEEP_INTERVAL).await;
             if let Err(fault) = self.do_due_work().await {
-                telemetry::minor_failure("look at the group", &fault);
+                telemetry::minor_failure("poll the group", &fault);
             }
         }
     }
@@ -34,7 +34,7 @@ impl OrderedRun {
             let ids = self.state.lock().owned_ids();
             for id in ids {
                 if let Err(fault) = self.check_owner(id).await {
-                    telemetry::minor_failure("look at the group", &fault);
+                    telemetry::minor_failure("poll the group", &fault);
                 }
             }
         }
@@ -80,12 +80,12 @@ impl OrderedRun {
         }
 
         let rebalanced = self.state.lock().since_rebalance();
-        let patience = if self.state.lock().has_other_selection() {
+        let timeout = if self.state.lock().has_other_selection() {
             RECHECK_TIME
         } else {
             DEPLOY_TIME
         };
-        if rebalanced.is_some_and(|since| since.elapsed() > patience) {
+        if rebalanced.is_some_and(|since| since.elapsed() > timeout) {
             let do_differ = self.finds_other_selection().await?;
             self.state.lock().selections_compared(do_differ);
         }

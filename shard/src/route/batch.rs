@@ -105,7 +105,7 @@ impl RouterRun {
         records: Vec<IncomingRecord>,
     ) -> Result<(Vec<RoutedRecord>, Vec<IncomingRecord>), Fault> {
         // The source reports a partition before its first record, and a gap before the record after it.
-        let mut partitions = self.share.all();
+        let mut partitions = self.assignment.all();
         let mut routed_records = Vec::new();
         let mut waiting = Vec::new();
         let mut bytes = 0;
@@ -142,8 +142,8 @@ impl RouterRun {
                 if let Some(Ok(change)) = &change
                     && self.note_partition(&change.envelope.feature_id, change.position.partition)
                 {
-                    self.share.drop_routes();
-                    partitions = self.share.all();
+                    self.assignment.drop_routes();
+                    partitions = self.assignment.all();
                     waiting.push(routed.record);
                     continue;
                 }
@@ -163,7 +163,7 @@ impl RouterRun {
             // A record can have a copy for each region, so the limits of the source do not bound these.
             if bytes >= TRANSACTION_BYTES || dead_letters == MAX_DEAD_LETTERS {
                 // The remaining records must not wait for new ones.
-                self.share.advanced.notify_one();
+                self.assignment.advanced.notify_one();
                 break;
             }
         }
@@ -293,7 +293,7 @@ impl RouterRun {
                 result => result.map(drop),
             };
             let Err(fault) = written else {
-                self.share.advance_to(&progress);
+                self.assignment.advance_to(&progress);
                 break;
             };
 

@@ -93,7 +93,7 @@ impl RouterRun {
 
     fn warn_of_other_owner(&self, foreign: &BTreeMap<i32, CommittedOffset>) {
         let source = &self.router.source;
-        let owned = self.share.all();
+        let owned = self.assignment.all();
         if let Some(partition) = foreign.keys().find(|id| !owned.contains_key(id)) {
             source.warn(format!(
                 "no router has taken over partition {partition} from another consumer, so the regional topics can lack its events; check that only routers with this sink use the group {}",

@@ -16,7 +16,7 @@
 //! - `enlarged.rs`: when a new or enlarged topic has all features of its area.
 //! - `features.rs`, `slots.rs`: the history and the areas of each feature.
 //! - `past.rs`: what the source has forgotten, and regional topics have not.
-//! - `share.rs`, `checkpoint.rs`: the assignment of this member, and what the store keeps of it.
+//! - `assignment.rs`, `checkpoint.rs`: the assignment of this member, and what the store keeps of it.
 //! - `group.rs`: offsets that others have committed in the group.
 //! - `watch.rs`: changes that end a run.
 //! - `upkeep.rs`: the snapshots of the regional topics.
@@ -25,6 +25,7 @@
 //! - `takeover.rs`, `routes.rs`, `resync.rs`, `batch.rs`, `run.rs`: the work.
 
 mod areas;
+mod assignment;
 mod batch;
 mod checkpoint;
 mod enlarged;
@@ -38,7 +39,6 @@ mod resync;
 mod router;
 mod routes;
 mod run;
-mod share;
 mod slots;
 mod takeover;
 mod upkeep;

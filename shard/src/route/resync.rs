@@ -16,10 +16,10 @@ use geoclaim_common::{
 use geoclaim_consumer::areas::AreaSet;
 
 use super::{
+    assignment::RoutedPartitions,
     features::FeatureRoutes,
     regions::{RegionNumber, RegionStates},
     router::{RegionalRecord, RouterRun, TRANSACTION_BYTES, derived_id, record_of},
-    share::RoutedPartitions,
 };
 use crate::{
     Notice,

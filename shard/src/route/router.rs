@@ -18,11 +18,11 @@ use tokio::sync::Notify;
 
 use super::{
     areas::RoutedAreas,
+    assignment::RouterAssignment,
     checkpoint::RouteCheckpoint,
     past::{RegionalPasts, SharedPasts},
     pulse::RouterPulse,
     regions::{RegionNumber, RegionalTopics, RouteSource},
-    share::RouterShare,
 };
 use crate::{
     StateProgress,
@@ -59,7 +59,7 @@ pub(crate) struct RouterRun {
     pub(super) router: Arc<Router>,
     areas: RoutedAreas,
     pub(super) regions: RegionalTopics,
-    pub(super) share: Arc<RouterShare>,
+    pub(super) assignment: Arc<RouterAssignment>,
     pub(super) pasts: SharedPasts,
     /// See [`Self::needs_shared_routes`].
     pub(super) needs_shared_routes: AtomicBool,
@@ -154,7 +154,7 @@ impl Router {
             router: Arc::clone(self),
             areas,
             regions,
-            share: Arc::new(RouterShare::new(Arc::clone(&self.writer))),
+            assignment: Arc::new(RouterAssignment::new(Arc::clone(&self.writer))),
             pasts: RegionalPasts::new(self.progress.spool())?,
             needs_shared_routes: AtomicBool::new(!first.is_log_enough()),
             routing: Default::default(),

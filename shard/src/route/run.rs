@@ -40,7 +40,7 @@ impl RouterRun {
         stop: impl Future<Output = ()>,
     ) -> Result<bool, Fault> {
         let input = self.router.input.clone();
-        let mut source = input.into_source(Arc::clone(&self.share) as _)?;
+        let mut source = input.into_source(Arc::clone(&self.assignment) as _)?;
         let end = tokio::select! {
             end = self.follow_and_check(&mut source).boxed() => end,
             () = stop => Ok(RouteEnd::Stopped),
@@ -119,7 +119,7 @@ impl RouterRun {
             pulse.begin_work(waiting.iter().filter_map(|record| record.timestamp).min());
             waiting = self.route(waiting).await?;
             // While some partitions wait, only their takeover is progress.
-            if !self.share.is_busy() {
+            if !self.assignment.is_busy() {
                 pulse.end_work(true);
             }
         }
@@ -136,7 +136,7 @@ impl RouterRun {
         let mut item = tokio::select! {
             biased;
             item = source.next() => item,
-            () = self.share.advanced.notified() => return Ok(Some(Vec::new())),
+            () = self.assignment.advanced.notified() => return Ok(Some(Vec::new())),
         };
 
         let mut records = Vec::new();
@@ -157,10 +157,10 @@ impl RouterRun {
     async fn take_over_with_retries(self: &Arc<Self>) -> Fault {
         let mut failures = 0;
         loop {
-            while failures == 0 && !self.share.is_busy() {
-                self.share.changed.notified().await;
+            while failures == 0 && !self.assignment.is_busy() {
+                self.assignment.changed.notified().await;
             }
-            self.share.advanced.notify_one();
+            self.assignment.advanced.notify_one();
 
             let result = Box::pin(self.take_over()).await;
             self.router.progress.note_attempt(&result);
@@ -176,7 +176,7 @@ impl RouterRun {
                 }
                 Err(fault) => return fault,
             }
-            self.share.advanced.notify_one();
+            self.assignment.advanced.notify_one();
         }
     }
 }

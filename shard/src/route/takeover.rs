@@ -16,12 +16,12 @@ use geoclaim_common::{
 };
 
 use super::{
+    assignment::RoutedPartitions,
     checkpoint::RouteCheckpoint,
     group::next_offsets,
     regions::{RegionNumber, RegionStates, for_topics},
     resync::RouterResync,
     router::RouterRun,
-    share::RoutedPartitions,
 };
 use crate::{
     base::worker::Worker,
@@ -43,7 +43,7 @@ impl RouterRun {
     /// offsets (4). A checkpoint drops its outdated topics before their resync, and lists them only after
     /// it (2). No partition is ready before that (3). After a failure, the caller repeats all steps.
     pub(super) async fn take_over(self: &Arc<Self>) -> Result<(), Fault> {
-        if !self.share.is_busy() {
+        if !self.assignment.is_busy() {
             // The last attempt has failed only at this step.
             return self.update_records(&self.first).await;
         }
@@ -52,7 +52,7 @@ impl RouterRun {
         let router = Arc::clone(&self.router);
         // Connecting ends a transaction that an earlier attempt has left open.
         blocking(move || router.writer.ensure_connected()).await?;
-        let mut owned = self.share.all();
+        let mut owned = self.assignment.all();
         owned.retain(|_, partition| !partition.is_ready);
 
         // After the assignment, so that the areas are at least as new as those of the last owner.
@@ -83,7 +83,7 @@ impl RouterRun {
         if needs_all_partitions {
             routing_guard = Some(self.routing.lock().await);
             owned.extend(
-                self.share
+                self.assignment
                     .all()
                     .into_iter()
                     .filter(|(_, partition)| partition.is_ready),
@@ -118,7 +118,7 @@ impl RouterRun {
         // The read has found a change outside the partition of its key. The next takeover then
         // reads one table for all partitions.
         if self.needs_shared_routes() && !needs_all_partitions {
-            self.share.drop_routes();
+            self.assignment.drop_routes();
             return Ok(());
         }
 
@@ -138,7 +138,7 @@ impl RouterRun {
         if !outdated.is_empty() {
             self.update_records(&current).await?;
         }
-        self.share.make_ready(&owned, features);
+        self.assignment.make_ready(&owned, features);
         drop(routing_guard);
         if outdated.is_empty() {
             self.update_records(&current).await?;
@@ -272,7 +272,7 @@ impl RouterRun {
                 "cannot read the state at the offsets of the router: its snapshot has changed meanwhile; hint: try again",
             ));
         }
-        self.share.mark_gap(is_behind);
+        self.assignment.mark_gap(is_behind);
         Ok(())
     }
 

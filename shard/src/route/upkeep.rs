@@ -30,7 +30,7 @@ impl RouterRun {
         loop {
             tokio::time::sleep(pause).await;
             if self
-                .share
+                .assignment
                 .all()
                 .get(&0)
                 .is_some_and(|partition| partition.is_ready)

@@ -1,6 +1,6 @@
 //! Notices that a run is outdated. The next run opens all topics again, and its takeovers resync them.
 //!
-//! The looks at each regional topic ask only the brokers, so the store gets no more requests for more areas.
+//! The polls of each regional topic ask only the brokers, so the store gets no more requests for more areas.
 
 use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
@@ -16,20 +16,20 @@ use crate::{
     topics::{LogSpan, blocking},
 };
 
-/// Time between two looks at the brokers. All members must stop routing within the time that the
+/// Time between two polls of the brokers. All members must stop routing within the time that the
 /// first one waits for the writers after partitions were added.
 const BROKER_INTERVAL: Duration = Duration::from_secs(3);
 
-/// What each regional topic adds to the time between two looks at all of them.
+/// What each regional topic adds to the time between two polls of all of them.
 const TIME_PER_TOPIC: Duration = Duration::from_millis(100);
 
-/// Time between two looks at the stored areas. No look at the brokers is rarer.
+/// Time between two polls of the stored areas. No poll of the brokers is rarer.
 const STORE_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Returns whether a look has found a change. Leaves a failure to the next look.
+/// Returns whether a poll has found a change. Leaves a failure to the next poll.
 fn is_changed(result: Result<bool, Fault>) -> bool {
     result
-        .inspect_err(|fault| telemetry::minor_failure("look at the topic", fault))
+        .inspect_err(|fault| telemetry::minor_failure("poll the topic", fault))
         .unwrap_or(false)
 }
 
@@ -86,13 +86,13 @@ impl RouterRun {
     async fn source_changed(self: &Arc<Self>) {
         let mut source = StateWatch::new(self.first.clone());
         while self.is_of(&source.state) {
-            if self.share.is_routing()
+            if self.assignment.is_routing()
                 && let Err(fault) = self.read_pasts(&source.state).await
             {
                 telemetry::minor_failure("read the state of the topic", &fault);
             }
             tokio::time::sleep(STORE_INTERVAL / 2).await;
-            source.look().await;
+            source.poll().await;
         }
     }
 
@@ -101,7 +101,7 @@ impl RouterRun {
         let source = &self.router.source;
         let mut compared_version = None;
         loop {
-            let _ = tokio::time::timeout(STORE_INTERVAL, self.share.released.notified()).await;
+            let _ = tokio::time::timeout(STORE_INTERVAL, self.assignment.released.notified()).await;
             let version = source.store.head(&source.areas_key()).await.ok();
             if version != compared_version {
                 match self.other_areas().await {

@@ -109,7 +109,7 @@ pub struct KnownFeatures {
     is_loaded: Vec<bool>,
     /// Number of ranges that are not loaded.
     unloaded: usize,
-    /// End of the log at the last look.
+    /// End of the log at the last poll.
     ends: BTreeMap<i32, i64>,
     /// Tally of the features that the input has had.
     input: FeatureTally,
@@ -258,7 +258,7 @@ impl KnownFeatures {
             .try_for_each(|entry| self.list.add(&entry?, false))
     }
 
-    /// Reads the records that were published since the last look, and marks their features as stale.
+    /// Reads the records that were published since the last poll, and marks their features as stale.
     /// Returns whether the topic still had all of them.
     pub fn catch_up(&mut self, worker: &Worker) -> Result<bool, Fault> {
         let Some(StateReader { state, .. }) = &self.reader else {
@@ -269,7 +269,7 @@ impl KnownFeatures {
         let mut ranges = now.offsets.clone();
         for (partition, range) in &mut ranges {
             let start = self.ends.insert(*partition, range.end).unwrap_or(0);
-            // The topic was recreated, or has lost records since the last look.
+            // The topic was recreated, or has lost records since the last poll.
             if !now.has_id(&state.span.id) || start < range.start || start > range.end {
                 return Ok(false);
             }

@@ -23,14 +23,14 @@ use crate::{
     stored_json::FILE_BYTES,
     topics::{
         LogSpan, blocking,
-        transactions::{PATIENCE, SILENCE},
+        transactions::{SILENCE, TRANSACTION_TIMEOUT},
     },
 };
 
 /// Time after which the lag of the router counts as unknown.
-const LAG_PATIENCE: Duration = Duration::from_secs(5);
+const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause between two looks at the offsets of a router for which a job waits.
+/// Pause between two polls of the offsets of a router for which a job waits.
 pub(crate) const LAG_PAUSE: Duration = Duration::from_millis(500);
 
 /// Content of `route.json` beside the snapshots of a regional topic.
@@ -340,13 +340,13 @@ impl TopicRoute {
         loop {
             let positions = self.record.positions(kafka);
             let mut records = 0;
-            for (id, position) in tokio::time::timeout(LAG_PATIENCE, positions).await.ok()?? {
+            for (id, position) in tokio::time::timeout(LAG_TIMEOUT, positions).await.ok()?? {
                 let end = *first_ends.entry(id).or_insert(position.end);
                 records += (end - position.next + position.missed)
                     .max(0)
                     .unsigned_abs();
             }
-            if records == 0 || waiting.elapsed() > PATIENCE / *TEST_SPEED {
+            if records == 0 || waiting.elapsed() > TRANSACTION_TIMEOUT / *TEST_SPEED {
                 return Some(records == 0);
             }
 

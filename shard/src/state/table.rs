@@ -29,7 +29,7 @@ pub(crate) struct IdTable {
     hasher: std::hash::RandomState,
     shards: Vec<Shard>,
     /// Bytes that shards in memory may still take.
-    room: usize,
+    free_bytes: usize,
     file: ScratchFile,
 }
 
@@ -60,7 +60,7 @@ impl IdTable {
         let mut table = Self {
             hasher: Default::default(),
             shards: Vec::new(),
-            room: memory_bytes,
+            free_bytes: memory_bytes,
             file: ScratchFile::new(spool),
         };
 
@@ -148,7 +148,7 @@ impl IdTable {
         }
 
         if let ShardStorage::Memory(_) = self.shards[shard].storage {
-            self.room += old.len();
+            self.free_bytes += old.len();
         }
         self.shards[shard].storage = self.allocate(new)?;
         self.shards[shard].buckets = buckets;
@@ -156,8 +156,8 @@ impl IdTable {
     }
 
     fn allocate(&mut self, slots: Vec<u8>) -> io::Result<ShardStorage> {
-        if let Some(room) = self.room.checked_sub(slots.len()) {
-            self.room = room;
+        if let Some(free_bytes) = self.free_bytes.checked_sub(slots.len()) {
+            self.free_bytes = free_bytes;
             return Ok(ShardStorage::Memory(slots));
         }
         let start = self.file.end();

@@ -32,7 +32,7 @@ impl StateWatch {
 
     /// Reads the state again if the log has changed, or the pause is over. Returns whether it has
     /// tried that.
-    pub(crate) async fn look(&mut self) -> bool {
+    pub(crate) async fn poll(&mut self) -> bool {
         let is_silent = self.listed.elapsed() < self.pause
             && span(&self.state.connection).await.as_ref().ok() == Some(&self.state.span);
         if !is_silent {
@@ -41,7 +41,7 @@ impl StateWatch {
         !is_silent
     }
 
-    /// Reads the state again. Leaves an outage to the next look, because the job reports that.
+    /// Reads the state again. Leaves an outage to the next poll, because the job reports that.
     pub(crate) async fn refresh(&mut self) {
         match self.state.again().await {
             Ok(now) if now.span == self.state.span => {
@@ -50,7 +50,7 @@ impl StateWatch {
                 self.pause = LONGEST_PAUSE.min(3 * self.pause);
             }
             Ok(now) => *self = Self::new(now),
-            Err(fault) => telemetry::minor_failure("look at the topic", &fault),
+            Err(fault) => telemetry::minor_failure("poll the topic", &fault),
         }
     }
 }

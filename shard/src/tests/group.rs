@@ -161,7 +161,7 @@ impl SimulatedGroup {
     }
 
     /// Deletes the records of the last snapshot, whether or not the group has read them. A sweep
-    /// waits for days, so no member is between its look at the snapshots and that at the log.
+    /// waits for days, so no member is between its poll of the snapshots and that of the log.
     pub(super) fn trim(&mut self) {
         let begun = self.now();
         self.run_until("each member has been idle", |group| {

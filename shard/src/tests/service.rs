@@ -74,12 +74,12 @@ impl Client {
         let is_fenced = self.with_facts(|facts| {
             facts.partitions.contains(&partition) && facts.saved.contains(&partition)
         });
-        let has_room = self.with_facts(|facts| {
+        let has_capacity = self.with_facts(|facts| {
             facts.running_calls.insert(feature.clone())
                 && facts.running_calls.len() <= facts.allowed_calls
         });
         let _running = RunningCall(&self, feature.clone());
-        if !has_room {
+        if !has_capacity {
             self.violate(format_args!(
                 "has two calls for {feature}, or more calls than allowed"
             ));

@@ -15,7 +15,7 @@ use crate::{Notice, notice::NoticeList};
 pub(crate) const SILENCE: Duration = Duration::from_secs(2);
 
 /// Maximum wait. By default, the broker aborts the transaction of a killed producer after 60 to 70 s.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(75);
+pub(crate) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Waits until the transactions have ended that are open now. Their first record is the end of the
 /// topic for a reader. Returns the error for the end of the job if they stay open.
@@ -37,7 +37,7 @@ pub async fn wait_for_transactions(
             return Ok(None);
         }
 
-        if waiting.elapsed() > PATIENCE {
+        if waiting.elapsed() > TRANSACTION_TIMEOUT {
             return Ok(Some(Fault::unavailable(format!(
                 "cannot read topic {topic} to its end: an open transaction of another producer hides {records} of its records; hint: run again when it has ended"
             ))));

@@ -37,7 +37,7 @@ use serde::Serialize;
 use super::Referrers;
 use crate::{JobFuture, Notice, StateProgress, topics::TopicPlace};
 
-/// Pause between two looks at something for which the job waits.
+/// Pause between two polls of something for which the job waits.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Job that deletes the past of a topic. Made by [`Connection::erase`](crate::Connection::erase).

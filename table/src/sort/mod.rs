@@ -7,7 +7,7 @@
 
 mod merge;
 mod ordered;
-mod share;
+mod reservation;
 
 use std::{sync::Arc, thread::JoinHandle};
 
@@ -18,7 +18,7 @@ use super::{
 use geoclaim_common::{Fault, Spool};
 pub use merge::{Gather, RowMerger};
 use ordered::OrderedBatches;
-use share::RunShare;
+use reservation::RunReservation;
 
 /// Size of a run, in bytes. Two are in memory at a time.
 const RUN_BYTES: usize = 40 << 20;
@@ -80,7 +80,7 @@ struct BatchRuns {
     file: RowFile,
     list: Vec<Vec<RunChunk>>,
     /// With it, the next run stays in memory.
-    share: Option<RunShare>,
+    reservation: Option<RunReservation>,
 }
 
 /// The runs of one file.
@@ -216,7 +216,7 @@ impl RowSort {
     /// Returns an error if the temporary file cannot be written.
     pub fn finish(&mut self) -> Result<SortedBatches, Fault> {
         let mut runs = self.take_runs()?;
-        runs.share = RunShare::try_reserve(self.waiting_bytes);
+        runs.reservation = RunReservation::try_reserve(self.waiting_bytes);
         runs.add(&std::mem::take(&mut self.waiting))?;
         let mut groups = std::mem::take(&mut self.adopted);
         groups.extend([self.ordered.finish(), runs].map(|runs| RunGroup {
@@ -256,7 +256,7 @@ impl BatchRuns {
             key,
             file: RowFile::new(spool),
             list: Vec::new(),
-            share: None,
+            reservation: None,
         }
     }
 
@@ -306,7 +306,7 @@ impl BatchRuns {
     fn chunk(&mut self, sources: &[&Rows], picks: &[(usize, usize)]) -> Result<RunChunk, Fault> {
         let rows = match picks {
             // A batch can share its memory with larger ones.
-            [(batch, row)] if self.share.is_some() => sources[*batch].one(*row)?,
+            [(batch, row)] if self.reservation.is_some() => sources[*batch].one(*row)?,
             [(batch, row)] => sources[*batch].take(&[*row as u32])?,
             _ => Rows::interleave(sources, picks)?,
         };
@@ -318,7 +318,7 @@ impl BatchRuns {
             first_key: (self.key)(&rows, 0),
             first_id: rows.id(0).into(),
             first_rank: rows.ranks.value(0),
-            rows: if self.share.is_some() {
+            rows: if self.reservation.is_some() {
                 ChunkRows::Kept(Arc::new(rows))
             } else {
                 ChunkRows::Stored(self.file.append(EncodedRows::of(&rows)?)?)

@@ -105,8 +105,10 @@ fn job(args: &ConsumeArgs, connection: &Connection) -> Result<ConsumeJob, Failur
 
     let job = match &args.sink {
         SinkUrl::StandardOutput => {
-            let is_patient = !args.until_end && !args.replay.is_given();
-            let out = OnNewLine::of_standard_output(output::StandardOutput { is_patient });
+            let waits_for_disk_space = !args.until_end && !args.replay.is_given();
+            let out = OnNewLine::of_standard_output(output::StandardOutput {
+                waits_for_disk_space,
+            });
             connection.consume_lines(Escaping::new(out))
         }
         // `args.check` has refused the options of other sinks.

@@ -329,11 +329,11 @@ fn summary(diff: &TableDiff) -> String {
 #[cfg(feature = "parquet")]
 pub(super) fn print_columns(diff: &TableDiff) {
     let width = diff.changed.to_string().len() + 2;
-    let room = output::values::COLUMNS - width - 1;
+    let free_width = output::values::COLUMNS - width - 1;
     let mut counts: Vec<_> = diff
         .columns
         .iter()
-        .map(|(name, count)| (*count, output::values::short(name, room)))
+        .map(|(name, count)| (*count, output::values::short(name, free_width)))
         .collect();
     if diff.geometry > 0 {
         counts.push((diff.geometry, "geometry".to_owned()));

@@ -16,7 +16,7 @@ use super::LoadTestArgs;
 use crate::{args::areas::read_areas, failure::Failure};
 
 /// Time between two requests for the offsets of a group.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Options of the consumers of one copy.
 pub(super) struct TestedCopy {
@@ -73,11 +73,11 @@ impl TestedCopy {
         SinkUrl::from(&self.sink)
     }
 
-    /// Waits until its group has read the records that its topic has now, or has stood still for `patience`.
+    /// Waits until its group has read the records that its topic has now, or has stood still for `timeout`.
     pub(super) async fn drain(
         &self,
         connection: &Connection,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), Fault> {
         let place = connection.place().clone();
         let topic = self
@@ -96,7 +96,7 @@ impl TestedCopy {
         let first_positions = positions().await?;
         let mut fewest = i64::MAX;
         let mut waiting = Stopwatch::start();
-        while waiting.elapsed() < patience {
+        while waiting.elapsed() < timeout {
             let mut unread = 0;
             for (partition, position) in positions().await? {
                 let end = first_positions.get(&partition).map_or(0, |first| first.end);
@@ -109,7 +109,7 @@ impl TestedCopy {
                 fewest = unread;
                 waiting = Stopwatch::start();
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ pub(super) async fn resynced(connection: &Connection, copies: &[TestedCopy]) -> 
             .and_then(|router| router.lag)
             .is_none()
         {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
     Ok(())

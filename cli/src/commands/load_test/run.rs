@@ -213,7 +213,7 @@ fn publisher(args: &LoadTestArgs, run: &str) -> Result<LoadPublisher, Failure> {
         duration: args.duration,
         mix: args.mix.mix(),
         areas: Arc::new(AreaSet::new(read_areas(&args.aoi)?)),
-        patience: args.patience,
+        catch_up_timeout: args.patience,
         publish: PublishSettings {
             measure: MeasureOptions {
                 cover_bytes: limits::COVER_BYTES,

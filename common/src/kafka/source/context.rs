@@ -228,7 +228,7 @@ impl GroupContext {
     }
 
     /// Waits until the source can take more records, for up to [`WAIT_BEFORE_PAUSE`].
-    pub(super) fn wait_for_room(&self, consumer: &BaseConsumer<Self>, stop: &AtomicBool) {
+    pub(super) fn wait_for_capacity(&self, consumer: &BaseConsumer<Self>, stop: &AtomicBool) {
         let waiting = Stopwatch::start();
         while self.state().is_full()
             && waiting.elapsed() < WAIT_BEFORE_PAUSE

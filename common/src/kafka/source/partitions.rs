@@ -471,13 +471,13 @@ impl PartitionTable {
         for (id, partition) in &mut self.partitions {
             let is_full = partition.in_flight >= records_per_partition
                 || (self.in_flight_bytes >= in_flight_bytes && partition.in_flight > 0);
-            let has_room = partition.in_flight <= records_per_partition / 2
+            let has_capacity = partition.in_flight <= records_per_partition / 2
                 && (self.in_flight_bytes <= in_flight_bytes / 2 || partition.in_flight == 0);
 
             if !partition.is_paused && is_full {
                 partition.is_paused = true;
                 pause.push(*id);
-            } else if partition.is_paused && has_room {
+            } else if partition.is_paused && has_capacity {
                 partition.is_paused = false;
                 resume.push(*id);
             }

@@ -74,7 +74,7 @@ pub(super) fn poll_until_ended(
         group.reach.keep_brokers(consumer.client());
         group.store_offsets(consumer);
         group.rewind(consumer);
-        group.wait_for_room(consumer, stop);
+        group.wait_for_capacity(consumer, stop);
         group.balance(consumer);
 
         if since_commit.elapsed() >= COMMIT_INTERVAL {

@@ -125,7 +125,7 @@ pub fn drafts() -> tempfile::Builder<'static, 'static> {
     tempfile::Builder::new()
 }
 
-/// Returns `None`, because the standard library cannot ask for the room on a disk.
+/// Returns `None`, because the standard library cannot ask for the free space on a disk.
 pub fn free_bytes(_: &Path) -> Option<u64> {
     None
 }

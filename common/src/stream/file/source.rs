@@ -32,10 +32,10 @@ use crate::{
     telemetry,
 };
 
-/// Pause between two looks for new records at the end of the topic.
+/// Pause between two polls for new records at the end of the topic.
 pub(super) const IDLE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Pause between two looks for finished records, while records are in flight.
+/// Pause between two polls for finished records, while records are in flight.
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
 
 /// Maximum time between finishing a record and committing its offset.
@@ -231,9 +231,10 @@ impl Poller {
                 accepted.push(detached(record));
             }
 
-            let has_room = self.in_flight_records + accepted.len() < settings.records_per_partition
+            let has_capacity = self.in_flight_records + accepted.len()
+                < settings.records_per_partition
                 && bytes < settings.in_flight_bytes;
-            if count < BATCH_RECORDS && has_room {
+            if count < BATCH_RECORDS && has_capacity {
                 ControlFlow::Continue(())
             } else {
                 ControlFlow::Break(())

@@ -83,7 +83,7 @@ impl WebInput {
     ///
     /// # Errors
     /// Returns an error if they would nearly fill it.
-    pub fn check_room(&self, bytes: u64) -> Result<(), Fault> {
+    pub fn check_disk_space(&self, bytes: u64) -> Result<(), Fault> {
         self.check_disk(&self.meter.lock(), bytes)
     }
 

@@ -4,12 +4,12 @@
 mod cookies;
 mod limits;
 mod meter;
-mod patience;
 mod request;
+mod retries;
 mod setback;
 mod transfer;
 
-pub use patience::Patience;
 pub use request::WebInput;
+pub use retries::RequestRetries;
 pub use setback::{Setback, WebFailure};
 pub use transfer::SavedFile;

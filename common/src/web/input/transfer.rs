@@ -15,8 +15,8 @@ use reqwest::{
 use url::Url;
 
 use super::{
-    patience::{STALL, real_timeout},
     request::{InputRequestOptions, RedirectChain, WebInput, place_of},
+    retries::{STALL, real_timeout},
     setback::{Setback, WebFailure},
 };
 use crate::{
@@ -183,7 +183,7 @@ impl WebInput {
                 Err(failure) if attempt == DOWNLOADS => return Err(failure.fault),
                 Err(failure) => {
                     last_fault = failure.fault.clone();
-                    self.patience().wait(failure).await?;
+                    self.retries().wait(failure).await?;
                 }
             }
         }
@@ -192,11 +192,11 @@ impl WebInput {
 
     async fn ask_with_retries(&self, options: InputRequestOptions<'_>) -> Result<Response, Fault> {
         let mut chain = RedirectChain::new(self.address(), options);
-        let mut patience = self.patience();
+        let mut retries = self.retries();
         loop {
             match self.ask(&mut chain).await {
                 Ok(response) => return Ok(response),
-                Err(failure) => patience.wait(failure).await?,
+                Err(failure) => retries.wait(failure).await?,
             }
             // A redirect can lead to a maintenance page, or to a signed URL that has expired by now.
             if !chain.is_preparing {

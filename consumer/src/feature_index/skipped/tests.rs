@@ -50,7 +50,7 @@ fn the_oldest_are_forgotten_first() {
 }
 
 #[test]
-fn a_look_after_more_than_there_is_room_for_finds_what_is_left() {
+fn a_search_after_more_than_there_is_room_for_finds_what_is_left() {
     let mut discarded = DiscardedEvents::default();
     discarded.set_capacity(2);
     assert!(!discarded.has(1));

@@ -63,7 +63,7 @@ use super::{
 use crate::feature_index::note_sizes::NoteSizes;
 use connection::LayerConnection;
 use settings::WriteSettings;
-use shared::{GeoPackageTurns, OpenGeoPackage};
+use shared::{GeoPackageLocks, OpenGeoPackage};
 
 pub(crate) use connection::layer_names;
 
@@ -95,7 +95,7 @@ pub trait GeoPackageHook: Send + Sync + std::fmt::Debug {
 #[derive(Debug)]
 pub struct GeoPackageSink {
     file: SqliteFile,
-    turns: Arc<GeoPackageTurns>,
+    locks: Arc<GeoPackageLocks>,
     /// `None` when the sink is closed.
     open: Mutex<Option<Arc<OpenGeoPackage>>>,
     tables: Arc<LayerTables>,
@@ -155,14 +155,14 @@ impl GeoPackageSink {
         LayerTables::of_gpkg(layer, &[])?;
         let open = OpenGeoPackage::shared(path).await?;
 
-        let turn = open.turns.connection.lock().await;
+        let guard = open.locks.connection.lock().await;
         let layer = layer.to_owned();
         let spool = spool.clone();
         let tables = open
             .file
             .with(move |file| schema::prepare(file, &layer, &spool))
             .await??;
-        drop(turn);
+        drop(guard);
         Ok(Self::new(open, tables, consumer))
     }
 
@@ -220,7 +220,7 @@ impl GeoPackageSink {
     fn new(open: Arc<OpenGeoPackage>, tables: LayerTables, consumer: Arc<str>) -> Self {
         Self {
             file: open.file.clone(),
-            turns: Arc::clone(&open.turns),
+            locks: Arc::clone(&open.locks),
             open: Mutex::new(Some(open)),
             tables: Arc::new(tables),
             is_read_only: false,
@@ -267,7 +267,7 @@ impl GeoPackageSink {
         work: impl FnOnce(LayerConnection<'_>) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, Fault> {
         let tables = Arc::clone(&self.tables);
-        let _turn = self.turns.connection.lock().await;
+        let _guard = self.locks.connection.lock().await;
         self.file
             .with(move |file| {
                 work(LayerConnection {
@@ -304,8 +304,8 @@ impl GeoPackageSink {
     }
 
     async fn write(&self, batch: Arc<Vec<Change>>, mode: WriteMode) -> Result<Vec<Effect>, Fault> {
-        let _turn = if mode == WriteMode::Overrule || batch.len() > SMALL_BATCH {
-            Some(self.turns.long_work.lock().await)
+        let _guard = if mode == WriteMode::Overrule || batch.len() > SMALL_BATCH {
+            Some(self.locks.long_work.lock().await)
         } else {
             None
         };

@@ -91,7 +91,7 @@ impl Replica for GeoPackageSink {
 
     async fn build_indexes(&self) -> Result<(), Fault> {
         let spool = self.settings.spool.clone();
-        let _turn = self.turns.long_work.lock().await;
+        let _guard = self.locks.long_work.lock().await;
         self.with(move |connection| index::complete(connection, &spool))
             .await
     }

@@ -210,14 +210,14 @@ pub fn is_our_layer(connection: LayerConnection<'_>) -> Result<bool> {
 /// Creates a layer. Removes what is left of a dropped one, so that the layer is filled again.
 fn create(connection: LayerConnection<'_>) -> Result<()> {
     let LayerConnection { file, tables } = connection;
-    make_room(connection)?;
+    prepare_file(connection)?;
     connection.execute_batch(FEATURES)?;
     file.execute(CONTENTS, [tables.name(), "features"])?;
     connection.execute_batch(GEOMETRY_COLUMN)
 }
 
 /// Creates the tables of the standard in a new file, and removes what is left of a dropped layer.
-pub fn make_room(connection: LayerConnection<'_>) -> Result<()> {
+pub fn prepare_file(connection: LayerConnection<'_>) -> Result<()> {
     let LayerConnection { file, tables } = connection;
     if !file.table_exists(None, "gpkg_contents")? {
         file.execute_batch(FILE_TABLES)?;

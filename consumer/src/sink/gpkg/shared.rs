@@ -24,7 +24,7 @@ static FILES: Mutex<BTreeMap<PathBuf, Weak<OpenGeoPackage>>> = Mutex::const_new(
 
 /// The order in which sinks use a file. They wait here, and not each on a blocking thread.
 #[derive(Debug, Default)]
-pub(super) struct GeoPackageTurns {
+pub(super) struct GeoPackageLocks {
     pub(super) connection: Mutex<()>,
     /// Taken first by a load, a backlog or an index, so that edits and heartbeats wait for one batch at most.
     pub(super) long_work: Mutex<()>,
@@ -34,14 +34,14 @@ pub(super) struct GeoPackageTurns {
 #[derive(Debug)]
 pub(super) struct OpenGeoPackage {
     pub(super) file: SqliteFile,
-    pub(super) turns: Arc<GeoPackageTurns>,
+    pub(super) locks: Arc<GeoPackageLocks>,
 }
 
 impl OpenGeoPackage {
     pub(super) fn of(file: SqliteFile) -> Arc<Self> {
         Arc::new(Self {
             file,
-            turns: Arc::default(),
+            locks: Arc::default(),
         })
     }
 

@@ -39,7 +39,7 @@ pub(super) struct LayerAccess {
     /// The tables with their schema, if the sink only reads. Its pool is not shared.
     pub(super) read_only: Option<LayerTables>,
     /// Held during each attempt.
-    turn: Mutex<()>,
+    attempt_lock: Mutex<()>,
     statements: Arc<Mutex<Option<PreparedStatements>>>,
     /// The connection on which the statements are prepared.
     prepared_on: parking_lot::Mutex<Option<PoolConnectionId>>,
@@ -51,7 +51,7 @@ impl LayerAccess {
             pool,
             tables,
             read_only: None,
-            turn: Mutex::default(),
+            attempt_lock: Mutex::default(),
             statements: Arc::default(),
             prepared_on: parking_lot::Mutex::default(),
         }
@@ -93,7 +93,7 @@ impl LayerAccess {
 
     /// Waits for the running work, and ends a connection that is not shared.
     pub(super) async fn close(&self) {
-        let _turn = self.turn.lock().await;
+        let _guard = self.attempt_lock.lock().await;
         self.pool.close().await;
     }
 
@@ -106,15 +106,18 @@ impl LayerAccess {
         let pool = &self.pool;
         let mut failures = 0;
         loop {
-            // In this order, a heartbeat does not wait while a batch of its load waits for its turn.
-            let turns = (pool.wait_for_turn(kind).await, self.turn.lock().await);
+            // In this order, a heartbeat does not wait while a batch of its load waits for its permit.
+            let permit_and_guard = (
+                pool.wait_for_permit(kind).await,
+                self.attempt_lock.lock().await,
+            );
             let (mut client, id) = pool.take(preferred, self.connect()).await?;
-            let mut waiting_turn = None;
+            let mut waiting_permit = None;
             if failures > 0
-                && let Ok(turn) = pool.waiting_turn.try_acquire()
+                && let Ok(permit) = pool.waiting_permit.try_acquire()
             {
                 client.lock_limit = LONG_LOCK_WAIT;
-                waiting_turn = Some(turn);
+                waiting_permit = Some(permit);
             }
 
             let fault = match attempt(client, id).await {
@@ -127,7 +130,7 @@ impl LayerAccess {
                 }
                 return Err(fault);
             }
-            drop((turns, waiting_turn));
+            drop((permit_and_guard, waiting_permit));
 
             failures += 1;
             if failures == LAST_DOUBLING {

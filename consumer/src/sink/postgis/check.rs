@@ -103,7 +103,7 @@ impl LayerCheck for PostgisSink {
             let mut present = columns::load_alone(&mut client, tables)
                 .await
                 .map_err(fault_of)?;
-            let mut attempt = ColumnAttempt::patient();
+            let mut attempt = ColumnAttempt::with_long_timeout();
             for placeholder in goal.placeholders() {
                 attempt
                     .fit(&mut client, tables, &mut present, &placeholder)

@@ -159,7 +159,7 @@ pub(super) async fn fit(
         .map(without_nul)
         .collect();
 
-    let mut attempt = ColumnAttempt::patient();
+    let mut attempt = ColumnAttempt::with_long_timeout();
     // Nulls come last: giving their column a type would rewrite the table.
     let mut nulls = FeatureAttributes::new();
     for text in &properties {
@@ -217,13 +217,13 @@ pub(super) struct ColumnAttempt {
 
 impl ColumnAttempt {
     /// Returns an attempt that waits long enough for autovacuum to give way.
-    pub(super) fn patient() -> Self {
+    pub(super) fn with_long_timeout() -> Self {
         Self::repeating(RefusedChanges::new(), true)
     }
 
-    pub(super) fn repeating(refused: RefusedChanges, is_patient: bool) -> Self {
+    pub(super) fn repeating(refused: RefusedChanges, has_long_timeout: bool) -> Self {
         Self {
-            lock_timeout: if is_patient { "2s" } else { "200ms" },
+            lock_timeout: if has_long_timeout { "2s" } else { "200ms" },
             refused,
             is_locked: false,
         }

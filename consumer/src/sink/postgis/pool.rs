@@ -1,7 +1,7 @@
 //! Connections to a database: the single one of a sink, or the few that the sinks of a process share.
 //!
 //! A connection can serve any layer, because settings, locks and temporary tables end with their
-//! transaction. Whoever has one never waits for another, or for a turn.
+//! transaction. Whoever has one never waits for another, or for a permit.
 
 use std::{
     collections::BTreeMap,
@@ -69,10 +69,10 @@ pub(super) struct PostgisPool {
     /// Connections of earlier generations are replaced before their next use.
     generation: AtomicU64,
     last_failure: parking_lot::Mutex<Option<(Stopwatch, Fault)>>,
-    long_turns: Semaphore,
-    opening_turn: Semaphore,
-    /// The right to wait longer for a lock.
-    pub(super) waiting_turn: Semaphore,
+    long_permits: Semaphore,
+    opening_permit: Semaphore,
+    /// The permit to wait longer for a lock.
+    pub(super) waiting_permit: Semaphore,
 }
 
 impl PostgisPool {
@@ -98,9 +98,9 @@ impl PostgisPool {
             slots: (0..connections).map(|_| Arc::default()).collect(),
             generation: AtomicU64::default(),
             last_failure: parking_lot::Mutex::default(),
-            long_turns: Semaphore::new(LONG_CONNECTIONS),
-            opening_turn: Semaphore::new(1),
-            waiting_turn: Semaphore::new(1),
+            long_permits: Semaphore::new(LONG_CONNECTIONS),
+            opening_permit: Semaphore::new(1),
+            waiting_permit: Semaphore::new(1),
         })
     }
 
@@ -108,14 +108,14 @@ impl PostgisPool {
         self.slots.len() > 1
     }
 
-    /// Waits until this kind of work may take a connection. The turn lasts as long as the result.
-    pub(super) async fn wait_for_turn(&self, work: PoolWork) -> Option<SemaphorePermit<'_>> {
-        let turns = match work {
+    /// Waits until this kind of work may take a connection. The permit lasts as long as the result.
+    pub(super) async fn wait_for_permit(&self, work: PoolWork) -> Option<SemaphorePermit<'_>> {
+        let permits = match work {
             PoolWork::Short => return None,
-            PoolWork::Long => &self.long_turns,
-            PoolWork::Opening => &self.opening_turn,
+            PoolWork::Long => &self.long_permits,
+            PoolWork::Opening => &self.opening_permit,
         };
-        turns.acquire().await.ok()
+        permits.acquire().await.ok()
     }
 
     /// Waits for a free connection. `connect` runs if that must be opened.

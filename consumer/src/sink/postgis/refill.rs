@@ -58,7 +58,7 @@ impl RefillTask {
             .map_err(fault_of)?;
         transaction.commit().await.map_err(fault_of)?;
 
-        let mut attempt = ColumnAttempt::patient();
+        let mut attempt = ColumnAttempt::with_long_timeout();
         let is_due = match refill(client, tables, &mut attempt).await {
             Ok(()) => !attempt.refused.is_empty(),
             Err(fault) if fault.kind == FaultKind::Unavailable => return Err(fault),
@@ -108,8 +108,8 @@ async fn run(
             // The pause ends early only if the sink has dropped the sender.
             let gather = async {
                 while let Some(more) = wakes.recv().await {
-                    let room = MAX_COLUMNS.saturating_sub(refused.len());
-                    refused.extend(more.into_iter().take(room));
+                    let free_columns = MAX_COLUMNS.saturating_sub(refused.len());
+                    refused.extend(more.into_iter().take(free_columns));
                 }
             };
             if tokio::time::timeout(pause, gather).await.is_ok() {
@@ -122,7 +122,7 @@ async fn run(
             } else {
                 PostgisPool::single(pool.database.clone())
             };
-            let _turn = pool.wait_for_turn(PoolWork::Long).await;
+            let _permit = pool.wait_for_permit(PoolWork::Long).await;
 
             let started = Stopwatch::start();
             let mut attempt = ColumnAttempt::repeating(refused, closed.is_some());

@@ -98,7 +98,7 @@ pub(super) fn add_optional_tables(connection: LayerConnection<'_>) -> Result<()>
 
 /// Creates the table of a new layer.
 pub(super) fn table(connection: LayerConnection<'_>, shape: &TableShape) -> Result<(), RowFailure> {
-    schema::make_room(connection)?;
+    schema::prepare_file(connection)?;
     let items = column_items(&wanted_columns(shape));
     Ok(connection
         .file

@@ -65,10 +65,10 @@ pub(super) fn drop_layer(
     let mut merge = DescriptionMerge::new(written);
     described::write(connection, &layout, nothing, &mut merge)?;
 
-    // `make_room` removes the bookkeeping, the spatial index and the catalog entries. Without the
+    // `prepare_file` removes the bookkeeping, the spatial index and the catalog entries. Without the
     // table, the index stays, because a renamed layer can still have its triggers and its name.
     if connection.has_table("features")? {
-        schema::make_room(connection)?;
+        schema::prepare_file(connection)?;
         file.execute_batch(&format!("DROP TABLE {table}"))?;
     } else {
         file.execute_batch(&tables.dropping_bookkeeping())?;

@@ -1,4 +1,4 @@
-//! Takes the turn of the dataset, and stores the draft.
+//! Takes the lease of the dataset, and stores the draft.
 
 mod open;
 mod run;

@@ -1,4 +1,4 @@
-//! First requests of a push: checks the store, reserves the folder, and takes the turn.
+//! First requests of a push: checks the store, reserves the folder, and takes the lease.
 
 use geoclaim_common::{Fault, FaultKind, Setting, retention::states, store};
 use geoclaim_shard::plumbing::{NoticeList, PublishLease, WriterFile, is_dataset};
@@ -33,8 +33,8 @@ fn is_state_of(state: &str, topic: &str) -> bool {
 }
 
 impl PushJob {
-    /// Checks the store, reserves the folder of a new dataset, and waits for the turn of the dataset.
-    pub(super) async fn take_turn(
+    /// Checks the store, reserves the folder of a new dataset, and waits for the lease of the dataset.
+    pub(super) async fn take_lease(
         &self,
         files: &ReleaseFiles,
         notices: &NoticeList,
@@ -62,12 +62,12 @@ impl PushJob {
         }
 
         // A sweep that began before does not know this dataset, and could delete one of its bodies.
-        let sweep_turn = PublishLease::of_dataset(url, store, None, notices).await?;
-        let (ended, turn) = tokio::join!(
-            sweep_turn.during(async { Ok(()) }),
+        let sweep_lease = PublishLease::of_dataset(url, store, None, notices).await?;
+        let (ended, lease) = tokio::join!(
+            sweep_lease.during(async { Ok(()) }),
             PublishLease::of_dataset(url, store, Some(topic), notices)
         );
-        ended.and(turn)
+        ended.and(lease)
     }
 
     /// Finds what the store has of the dataset, and refuses to take over a stream from its writer, or without its topic.

@@ -1,4 +1,4 @@
-//! Run of a push: opens the store and the topic, takes the turn, and takes the steps in their order.
+//! Run of a push: opens the store and the topic, takes the lease, and takes the steps in their order.
 
 use std::{collections::BTreeMap, iter, sync::Arc};
 
@@ -145,7 +145,7 @@ impl PushJob {
         Ok((self, files, before, draft))
     }
 
-    /// Opens the topic and the store. Then, in the turn of the dataset, makes the release, stores
+    /// Opens the topic and the store. Then, under the lease of the dataset, makes the release, stores
     /// the settings, and updates the web pages and downloads.
     async fn push(self, notices: &NoticeList) -> Result<Pushed, Fault> {
         let connection = self.connection.clone();
@@ -174,7 +174,7 @@ impl PushJob {
 
         let store = connection.open_store(store::open)?;
         let files = ReleaseFiles::of(&store, topic);
-        let turn = self.take_turn(&files, notices).await?;
+        let lease = self.take_lease(&files, notices).await?;
         let upkeep = Upkeep {
             connection: connection.clone(),
             store: Arc::clone(&store),
@@ -229,7 +229,7 @@ impl PushJob {
             Ok(pushed)
         };
         // Without optimisation, each level above would copy the large future onto its stack.
-        turn.during(Box::pin(work)).await
+        lease.during(Box::pin(work)).await
     }
 
     /// Stores the dataset settings of the job. Writes nothing if neither they nor the release are

@@ -47,7 +47,7 @@ impl PushJob {
     }
 
     /// Refuses a dataset without a release before a store, a folder or a topic is created. The number is checked only
-    /// in the turn, so that a repeated command first completes the release of a killed one.
+    /// under the lease, so that a repeated command first completes the release of a killed one.
     pub(crate) async fn check_parent_early(&self) -> Result<(), Fault> {
         if self.changes.is_none() && self.parent.is_none_or(|parent| parent == 0) {
             return Ok(());

@@ -218,7 +218,7 @@ impl PushJob {
         })
     }
 
-    /// Notes that the downloads have given the release with a number. The caller has the turn.
+    /// Notes that the downloads have given the release with a number. The caller has the lease.
     pub(crate) async fn remember_downloads(&self, files: &ReleaseFiles, number: u64) {
         let facts = std::mem::take(&mut *self.downloads.lock());
         let Some((options_text, validators)) = facts.options_text.zip(facts.files) else {

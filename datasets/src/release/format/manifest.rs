@@ -350,7 +350,7 @@ impl ReleasedTable {
     /// Allows multipart geometries in the schema `result` if reprojection can cut features at the
     /// antimeridian: on the way to WGS 84, or, for a table that reaches a pole, from a projected
     /// CRS to any geographic one.
-    pub(crate) fn make_room_for_cuts(&self, result: &mut TableShape) {
+    pub(crate) fn allow_multipart_for_cuts(&self, result: &mut TableShape) {
         let spans_all_longitudes = self
             .extent
             .is_some_and(|[west, _, east, _]| east - west == 360.0);

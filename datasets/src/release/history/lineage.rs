@@ -216,7 +216,7 @@ impl ReleaseFiles {
         Ok(None)
     }
 
-    /// Writes the file of a manifest again. The caller has the turn of the dataset.
+    /// Writes the file of a manifest again. The caller has the lease of the dataset.
     pub(crate) async fn mend(&self, mend: &ManifestRepair) -> Result<(), Fault> {
         self.0.put(&mend.key, mend.text.clone()).await
     }

@@ -256,7 +256,7 @@ impl ReleaseFiles {
         Ok(self.last_commit().await?.map(|(release, _)| release))
     }
 
-    /// Returns the last committed release to a writer that has the turn, and moves the pointer to
+    /// Returns the last committed release to a writer that has the lease, and moves the pointer to
     /// it if a killed writer has not. Fails if the dataset has neither a commit nor a reservation.
     pub(crate) async fn recovered(&self) -> Result<Option<Release>, Fault> {
         let reservation = self.0.below(RESERVATION);
@@ -265,7 +265,7 @@ impl ReleaseFiles {
             store::exists(&self.0.store, &reservation)
         );
         let Some((release, unpublished_text)) = last? else {
-            // A sweep can have had the turn first. The next one would not wait for this push.
+            // A sweep can have had the lease first. The next one would not wait for this push.
             if is_reserved? {
                 return Ok(None);
             }
@@ -362,7 +362,7 @@ impl ReleaseFiles {
             sha256,
         });
 
-        // A writer that has lost its turn must not move the pointer back.
+        // A writer that has lost its lease must not move the pointer back.
         let later = self.0.key(release.number + 1);
         if store::exists(&self.0.store, &later).await? {
             return Ok(());

@@ -161,7 +161,7 @@ impl ReleaseFiles {
         Ok(damaged)
     }
 
-    /// Stores these settings, keeps the others, and mends either file from the other. The caller has the turn of
+    /// Stores these settings, keeps the others, and mends either file from the other. The caller has the lease of
     /// the dataset. Returns whether the retention is in doubt, so that all releases stay.
     pub(crate) async fn change_settings(
         &self,

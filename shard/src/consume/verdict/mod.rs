@@ -21,7 +21,7 @@ use copy::CopiedFeature;
 use topic::TopicFeature;
 
 /// Longest wait for the copy. The lock that has stopped its consumer stops a reader too.
-const SINK_PATIENCE: Duration = Duration::from_secs(20);
+const SINK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What `geoclaim inspect --feature` asks.
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl FeatureQuestion {
             };
 
             let reading = CopiedFeature::read(&self, sink, connection.clone());
-            let Ok(copy) = tokio::time::timeout(SINK_PATIENCE, reading).await else {
+            let Ok(copy) = tokio::time::timeout(SINK_TIMEOUT, reading).await else {
                 let why = "the copy does not answer; hint: look for a lock on its table";
                 return Ok(FeatureVerdict::unknown(why));
             };

@@ -28,7 +28,7 @@ pub(crate) struct BegunBatch {
 }
 
 impl OrderState {
-    /// A record that was not skipped has its turn. `original` is the first position of a redriven one.
+    /// A record that was not skipped is next. `original` is the first position of a redriven one.
     pub(crate) fn judged(
         &mut self,
         record: &SubmittedRecord<'_>,

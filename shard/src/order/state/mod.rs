@@ -219,7 +219,7 @@ impl OrderState {
         self.is_first_retry || self.all_owned().any(|(_, owned)| owned.is_retry_due())
     }
 
-    /// Returns whether records wait for the histories, or for a new look at the topic.
+    /// Returns whether records wait for the histories, or for a new poll of the topic.
     pub(super) fn lacks_histories(&self) -> bool {
         self.unexpected.is_some()
             || self

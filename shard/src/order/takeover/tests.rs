@@ -114,7 +114,7 @@ async fn a_restarted_handler_has_caught_up_only_after_the_retry_of_its_failed_fe
     (0..20).for_each(|feature| topic.send(feature, Some(1), None, 0));
     let failed = topic.job(WEST, || false).until_end().await.unwrap();
     assert_eq!(failed.gap, Some(CopyGap::FailedFeatures));
-    // The retry then takes longer than a look at the topic.
+    // The retry then takes longer than a poll of the topic.
     let accepts_slowly = || {
         std::thread::sleep(Duration::from_millis(25));
         true

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use geoclaim_common::{
     Fault, FaultKind, limits,
-    store::{Patience, Setback, WebFailure},
+    store::{RequestRetries, Setback, WebFailure},
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, value::RawValue};
@@ -59,7 +59,7 @@ struct EsriFeature<'a> {
 
 /// The failures since the last page that has arrived.
 struct FailureRun<'a> {
-    retries: Patience<'a>,
+    retries: RequestRetries<'a>,
     outages: u32,
     row_failures: u32,
 }
@@ -67,7 +67,7 @@ struct FailureRun<'a> {
 impl<'a> FailureRun<'a> {
     fn new(query: &LayerQuery<'a>) -> Self {
         Self {
-            retries: query.service.input.patience(),
+            retries: query.service.input.retries(),
             outages: 0,
             row_failures: 0,
         }

@@ -121,7 +121,7 @@ impl<'a> EsriService<'a> {
         path: &str,
         parameters: &[(&str, &str)],
     ) -> Result<T, Fault> {
-        let mut retries = self.input.patience();
+        let mut retries = self.input.retries();
         let mut configuration_failures = 0;
         loop {
             let response = self

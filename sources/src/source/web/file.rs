@@ -71,7 +71,7 @@ async fn save_data(
     path: &Path,
     known: Option<&Validators>,
 ) -> Result<Option<SavedFile>, Fault> {
-    let mut retries = input.patience();
+    let mut retries = input.retries();
     loop {
         let Some(saved) = input.save(path, known).await? else {
             return Ok(None);

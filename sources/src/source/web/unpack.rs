@@ -122,7 +122,7 @@ async fn extract_from_archive(input: &WebInput, file: &Path) -> Result<Option<Pa
             _ => {}
         }
     }
-    input.check_room(extracted_bytes)?;
+    input.check_disk_space(extracted_bytes)?;
     Ok(None)
 }
 

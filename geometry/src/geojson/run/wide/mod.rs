@@ -44,7 +44,7 @@ const MARGIN_BEHIND: usize = 32;
 const SHORT_TEXT: usize = 512;
 
 /// Maximum number of runs before the fastest method is tried again.
-const MAX_PATIENCE: u8 = 64;
+const MAX_DELAY_RUNS: u8 = 64;
 
 /// Proof that this CPU supports the instructions of this module.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +96,7 @@ pub(super) struct LastForms {
     runs: u8,
     /// Last value of `runs` when other forms were needed. It doubles each time. 0 after a run with
     /// short forms.
-    patience: u8,
+    delay_runs: u8,
     /// Attempts to read runs. Numbers in other forms are read without vectors.
     attempts: Backoff,
 }
@@ -106,7 +106,7 @@ impl LastForms {
     pub(super) const NONE: Self = Self {
         forms: Forms::Short,
         runs: 0,
-        patience: 1,
+        delay_runs: 1,
         attempts: Backoff::NONE,
     };
 
@@ -117,7 +117,7 @@ impl LastForms {
         }
         match self.runs.checked_sub(1) {
             Some(runs) => self.runs = runs,
-            None if self.patience > 0 && is_long(text) => self.forms = Forms::Long,
+            None if self.delay_runs > 0 && is_long(text) => self.forms = Forms::Long,
             None => self.forms = Forms::Short,
         }
         Some(self.forms)
@@ -127,10 +127,10 @@ impl LastForms {
     fn store(&mut self, forms: Forms) {
         self.attempts.store(true);
         if forms == Forms::Short {
-            self.patience = 0;
+            self.delay_runs = 0;
         } else if forms != self.forms {
-            self.patience = (2 * self.patience).clamp(4, MAX_PATIENCE);
-            self.runs = self.patience;
+            self.delay_runs = (2 * self.delay_runs).clamp(4, MAX_DELAY_RUNS);
+            self.runs = self.delay_runs;
         }
         self.forms = forms;
     }

@@ -51,7 +51,7 @@ impl RoutedPartition {
 }
 
 #[derive(Debug)]
-pub(super) struct RouterShare {
+pub(super) struct RouterAssignment {
     /// Its transactional id follows the partitions.
     writer: Arc<TransactionalWriter>,
     partitions: Mutex<RoutedPartitions>,
@@ -65,7 +65,7 @@ pub(super) struct RouterShare {
     pub(super) released: Notify,
 }
 
-impl RouterShare {
+impl RouterAssignment {
     pub(super) fn new(writer: Arc<TransactionalWriter>) -> Self {
         Self {
             writer,
@@ -146,7 +146,7 @@ impl RouterShare {
     }
 }
 
-impl PositionKeeper for RouterShare {
+impl PositionKeeper for RouterAssignment {
     fn fence_owners(&self, gained: &[i32]) {
         self.writer.fence_owners(gained);
     }
@@ -189,7 +189,7 @@ impl PositionKeeper for RouterShare {
     }
 }
 
-impl Prefilter for RouterShare {
+impl Prefilter for RouterAssignment {
     fn decide(&self, _: &RecordView<'_>) -> Decision {
         Decision::Process
     }

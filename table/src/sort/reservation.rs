@@ -10,18 +10,18 @@ static KEPT_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// Permission to keep a run of this size in memory.
 #[derive(Debug)]
-pub(super) struct RunShare(usize);
+pub(super) struct RunReservation(usize);
 
-impl RunShare {
+impl RunReservation {
     pub(super) fn try_reserve(bytes: usize) -> Option<Self> {
         let before = KEPT_BYTES.fetch_add(bytes, Ordering::Relaxed);
-        // A share that is refused is dropped here, which gives its bytes back.
-        let share = Self(bytes);
-        (before + bytes <= MAX_BYTES).then_some(share)
+        // A reservation that is refused is dropped here, which gives its bytes back.
+        let reservation = Self(bytes);
+        (before + bytes <= MAX_BYTES).then_some(reservation)
     }
 }
 
-impl Drop for RunShare {
+impl Drop for RunReservation {
     fn drop(&mut self) {
         KEPT_BYTES.fetch_sub(self.0, Ordering::Relaxed);
     }

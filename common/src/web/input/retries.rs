@@ -87,7 +87,7 @@ impl Attempts {
 }
 
 /// The retries of one request. After a success, the next request gets a new one.
-pub struct Patience<'a> {
+pub struct RequestRetries<'a> {
     input: &'a WebInput,
     attempts: Attempts,
     first_failure: Option<Stopwatch>,
@@ -97,7 +97,7 @@ pub struct Patience<'a> {
     last_warning: Option<Duration>,
 }
 
-impl Patience<'_> {
+impl RequestRetries<'_> {
     /// Waits until the next attempt is due.
     ///
     /// # Errors
@@ -154,9 +154,9 @@ impl Patience<'_> {
 }
 
 impl WebInput {
-    /// Returns the patience for one request.
-    pub fn patience(&self) -> Patience<'_> {
-        Patience {
+    /// Returns the retries of one request.
+    pub fn retries(&self) -> RequestRetries<'_> {
+        RequestRetries {
             input: self,
             attempts: Attempts::default(),
             first_failure: None,

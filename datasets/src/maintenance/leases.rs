@@ -1,4 +1,4 @@
-//! Holds the turns of several datasets at once, for a sweep.
+//! Holds the leases of several datasets at once, for a sweep.
 
 use std::collections::BTreeSet;
 
@@ -9,15 +9,15 @@ use geoclaim_shard::{
     plumbing::{NoticeList, PublishLease},
 };
 
-/// Takes the turns of datasets, so that no push runs beside a sweep.
-pub struct DatasetTurns {
+/// Takes the leases of datasets, so that no push runs beside a sweep.
+pub struct DatasetLeases {
     url: String,
     pub(super) store: Store,
     notices: NoticeList,
 }
 
-impl DatasetTurns {
-    /// Takes no turn yet.
+impl DatasetLeases {
+    /// Takes no lease yet.
     pub fn new(connection: &Connection, store: &Store) -> Self {
         Self {
             url: connection.store_url().to_owned(),
@@ -30,7 +30,7 @@ impl DatasetTurns {
         PublishLease::of_dataset(&self.url, &self.store, name, &self.notices).await
     }
 
-    /// Runs `work` in the turns of all these datasets. All sweeps take them in the same order.
+    /// Runs `work` under the leases of all these datasets. All sweeps take them in the same order.
     pub async fn during<T>(
         &self,
         names: &BTreeSet<String>,
@@ -38,14 +38,14 @@ impl DatasetTurns {
     ) -> Result<T, Fault> {
         let (end, ended) = tokio::sync::watch::channel(false);
         let mut running = FuturesUnordered::new();
-        // Before the end, a turn ends only if it is lost.
+        // Before the end, a lease ends only if it is lost.
         for name in names {
-            let turn = tokio::select! {
-                turn = self.take(Some(name)) => turn?,
+            let lease = tokio::select! {
+                lease = self.take(Some(name)) => lease?,
                 Some(Err(lost)) = running.next() => return Err(lost),
             };
             let mut ended = ended.clone();
-            running.push(turn.during(async move {
+            running.push(lease.during(async move {
                 let _ = ended.wait_for(|has_ended| *has_ended).await;
                 Ok(())
             }));
@@ -57,7 +57,7 @@ impl DatasetTurns {
         };
 
         end.send_replace(true);
-        // Each turn releases its lock or lease only when its future is polled to the end.
+        // Each lease is released only when its future is polled to the end.
         while running.next().await.is_some() {}
         result
     }
