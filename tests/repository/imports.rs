@@ -221,7 +221,6 @@ fn cycles<'a>(imports: &Imports<'a>) -> BTreeSet<Vec<String>> {
 /// Files that are in a cycle with the files of their own folder, which use their items. This list
 /// may only shrink.
 const KNOWN_CYCLES: &[&str] = &[
-    "cli/map/src/live/mod.rs",
     "cli/src/commands/consume/verify.rs",
     "cli/src/commands/demo/mod.rs",
     "cli/src/commands/inspect/mod.rs",
@@ -231,7 +230,6 @@ const KNOWN_CYCLES: &[&str] = &[
     "cli/src/output/mod.rs",
     "common/src/filter/mod.rs",
     "common/src/kafka/native/mod.rs",
-    "common/src/kafka/transactions/mod.rs",
     "common/src/sort/mod.rs",
     "common/src/sqlite/mod.rs",
     "common/src/store/mod.rs",
@@ -240,7 +238,6 @@ const KNOWN_CYCLES: &[&str] = &[
     "consumer/src/engine/mod.rs",
     "consumer/src/feature_index/mod.rs",
     "consumer/src/sink/gpkg/mod.rs",
-    "consumer/src/sink/object/mod.rs",
     "consumer/src/sink/postgis/mod.rs",
     "datasets/src/diff/mod.rs",
     "datasets/src/pull/mod.rs",
@@ -254,7 +251,6 @@ const KNOWN_CYCLES: &[&str] = &[
     "geometry/src/geojson/mod.rs",
     "geometry/src/geojson/run/mod.rs",
     "geometry/src/geojson/run/wide/mod.rs",
-    "geometry/src/reproject/mod.rs",
     "geometry/src/system/seam.rs",
     "producer/src/audit/mod.rs",
     "producer/src/foreign/mod.rs",

@@ -1,13 +1,17 @@
 //! Inserts positions into edges that are curved in longitude and latitude.
 
 use super::{
-    TOLERANCE_DEGREES, Transform,
+    Transform,
     turns::{LongitudeRange, ProjectedPosition, along, longitude_near_end, nearest_turn},
 };
 use crate::{
     geojson::{GeometryType, Position, ScanError, Visitor},
     limits,
 };
+
+/// Maximum distance between a chord and the curve that it replaces, in degrees (about a
+/// centimetre).
+pub const TOLERANCE_DEGREES: f64 = 1e-7;
 
 /// Maximum number of times that an edge is halved.
 const MAX_HALVINGS: u32 = 24;

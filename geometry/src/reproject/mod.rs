@@ -20,14 +20,11 @@ use crate::{
     wkb,
 };
 use densify::Densifier;
+pub use densify::TOLERANCE_DEGREES;
 pub use table::ACCURACY_METRES;
 pub use transform::DirectTransform;
 pub(crate) use transform::Transform;
 pub use turns::nearest_turn;
-
-/// Maximum distance between a chord and the curve that it replaces, in degrees (about a
-/// centimetre).
-pub const TOLERANCE_DEGREES: f64 = 1e-7;
 
 /// Parses the name of a CRS. Returns `None` for WGS 84.
 ///

@@ -6,14 +6,16 @@ use geoclaim_common::{Setting, stream::StoredRecord};
 use geoclaim_consumer::dead_letter::Letter;
 use serde::Serialize;
 
-use super::RedriveCommand;
-
 /// Number of dead letters that a new page receives, and maximum number in one update.
 const LATEST: usize = 100;
 
 /// Maximum number of dead letters that are remembered, to ignore repeated ones and to find those
 /// that were sent again.
 const MAX_LETTERS: usize = 100_000;
+
+/// Returns a command that redrives the dead letters of a feature with one reason. Both texts come
+/// from records.
+pub type RedriveCommand = dyn Fn(&str, &str) -> String + Send + Sync;
 
 /// Partition and offset of a record.
 pub(super) type RecordPlace = (i32, i64);

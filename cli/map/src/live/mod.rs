@@ -34,11 +34,12 @@ use serde::Serialize;
 use tokio::sync::broadcast;
 
 pub use guard::{AccessToken, is_this_machine};
+pub use letters::RedriveCommand;
 pub use server::serve;
 
 use crate::shape::AreaOutline;
 use event::EventReader;
-use tally::{MapTick, Tally};
+use tally::{MapTick, Tally, json};
 
 /// Time between two updates of the page. The script has the same number.
 const TICK: Duration = Duration::from_secs(1);
@@ -51,10 +52,6 @@ const MAX_OUTLINES: usize = 2_000;
 
 /// Returns the record at a partition and an offset. Blocks.
 pub type ReadRecord = dyn Fn(i32, i64) -> Result<Option<StoredRecord>, Fault> + Send + Sync;
-
-/// Returns a command that redrives the dead letters of a feature with one reason. Both texts come
-/// from records.
-pub type RedriveCommand = dyn Fn(&str, &str) -> String + Send + Sync;
 
 /// Settings of a live map.
 pub struct LiveMapSettings {
@@ -175,9 +172,4 @@ fn outlines(areas: &[Area]) -> Vec<AreaOutline> {
         .take(MAX_OUTLINES)
         .map(AreaOutline::from)
         .collect()
-}
-
-/// Returns JSON text. Cannot fail for the types of this module: they consist of texts and numbers.
-fn json<T: Serialize>(value: &T) -> String {
-    serde_json::to_string(value).unwrap_or_default()
 }

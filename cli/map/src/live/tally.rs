@@ -14,7 +14,6 @@ use serde::Serialize;
 use super::{
     event::{EventOutcome, EventReader, MapEvent},
     history::History,
-    json,
     letters::{LetterChanges, LetterList, ListedLetter, RecordPlace},
     sample::UpdateSampler,
 };
@@ -299,6 +298,11 @@ fn merge_neighbours(blocks: &mut VecDeque<WaitingBlock>) {
         inline: pair.iter().map(|block| block.inline).sum(),
         fetched: pair.iter().map(|block| block.fetched).sum(),
     }));
+}
+
+/// Returns JSON text. Cannot fail for the types of this module: they consist of texts and numbers.
+pub(super) fn json<T: Serialize>(value: &T) -> String {
+    serde_json::to_string(value).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ use crate::{Fault, FaultKind, Setting, clock::Stopwatch, stream::PartitionProgre
 pub use delivery::DeliveredPosition;
 use delivery::{DeliveryReports, RecordAmount, TransactionalProducer};
 use ids::TransactionalIds;
+pub use offsets::InputTopic;
 use offsets::{OffsetRequest, SEND_OFFSETS, is_blocked};
 pub use record::TransactionRecord;
 
@@ -55,15 +56,6 @@ const BATCH_RECORDS: usize = 2_500;
 /// Maximum number of attempts to commit one transaction. A retry is safe: the broker commits it
 /// once.
 const COMMIT_ATTEMPTS: u32 = 4;
-
-/// Input of a [`TransactionalWriter`]: a topic, and the consumer that reads it.
-#[derive(Clone, Debug)]
-pub struct InputTopic {
-    /// The input topic.
-    pub topic: String,
-    /// The consumer's membership in its group.
-    pub membership: Membership,
-}
 
 /// Writer that writes records to one topic in transactions.
 ///

@@ -14,11 +14,20 @@ use rdkafka::{
     producer::Producer as _,
 };
 
-use super::{InputTopic, delivery::TransactionalProducer};
-use crate::{Fault, stream::PartitionProgress};
+use super::delivery::TransactionalProducer;
+use crate::{Fault, kafka::source::Membership, stream::PartitionProgress};
 
 /// Name of the request in errors.
 pub(super) const SEND_OFFSETS: &str = "send offsets to the transaction";
+
+/// Input of a [`TransactionalWriter`](super::TransactionalWriter): a topic, and the consumer that reads it.
+#[derive(Clone, Debug)]
+pub struct InputTopic {
+    /// The input topic.
+    pub topic: String,
+    /// The consumer's membership in its group.
+    pub membership: Membership,
+}
 
 /// Request in flight.
 pub(super) struct OffsetRequest(mpsc::Receiver<KafkaResult<()>>);

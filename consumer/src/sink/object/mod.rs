@@ -53,6 +53,7 @@ use crate::{
 use job::ClipJob;
 pub use job::ClipParameters;
 use output::{REFUSED, sealed};
+pub use write::Existing;
 use write::{WriteResult, are_clipped, complete_output, write};
 
 /// Maximum number of jobs of a batch that run at the same time.
@@ -67,18 +68,6 @@ const WAITS: u32 = 8;
 /// Outputs longer than this, in bytes, keep their core permit until they are written. At most one
 /// of them per core is then in memory.
 const LARGE_BYTES: usize = 1 << 20;
-
-/// How the sink treats an existing output that differs from the one that the job produces now.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
-#[non_exhaustive]
-pub enum Existing {
-    /// Keep it if it is complete. Otherwise, refuse the change.
-    #[default]
-    Skip,
-    /// Replace it, unless another writer has changed it in the meantime.
-    Overwrite,
-}
 
 /// Sink that writes clipped copies to an object store.
 #[derive(Debug)]

@@ -12,7 +12,6 @@ use object_store::{
 };
 
 use super::{
-    Existing,
     job::ClipJob,
     output::{CLIPPED, ClippedOutput, OutputCheck, REFUSED},
 };
@@ -24,6 +23,18 @@ const MAX_ATTEMPTS: u32 = 5;
 /// Unit of the pause between two attempts. The first retry is immediate; the pause then grows by
 /// this.
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// How the sink treats an existing output that differs from the one that the job produces now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+#[non_exhaustive]
+pub enum Existing {
+    /// Keep it if it is complete. Otherwise, refuse the change.
+    #[default]
+    Skip,
+    /// Replace it, unless another writer has changed it in the meantime.
+    Overwrite,
+}
 
 /// Result of a write. In both cases, the store contains a complete output of the job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
