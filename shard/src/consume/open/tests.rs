@@ -65,8 +65,9 @@ async fn the_sink_and_the_options_decide_the_kind_of_a_job() {
     }
 }
 
-#[test]
-fn a_sink_refuses_the_settings_of_other_sinks() {
+#[cfg(feature = "objects")]
+#[tokio::test]
+async fn a_sink_refuses_the_settings_of_other_sinks() {
     let topic = Connection::local("data");
     let jobs = [
         (None, topic.consume("copy.gpkg")),
