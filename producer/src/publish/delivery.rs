@@ -23,13 +23,13 @@ use geoclaim_sources::read::{ReadProblem, SourceLocation};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
-    DRAIN, EventOrder, FilterAction, FilterDecision, InputJudge, Publisher, RowOutcome,
+    DRAIN, FilterAction, FilterDecision, InputJudge, Publisher, RowOutcome,
     event::{PreparedEvent, UnpublishedEvent},
     feed::FeedInput,
     held::HeldEvents,
     independent::IndependentFeed,
     input::{BATCH, InputItem},
-    lanes::{FeatureLanes, ReleasedEvent, in_input_order},
+    lanes::{ReleasedEvent, in_sending_order},
     measure::off_thread,
     patch::stage::with_patches,
     receipts::{FeedReply, HeldReceipts},
@@ -86,22 +86,10 @@ fn prepared<'a>(
 ) -> impl Stream<Item = ReleasedEvent> {
     let shared = Arc::new(publisher.clone());
     let measured = Arc::clone(&shared).measured(input, shutdown);
-    let concurrency = publisher.settings.concurrency;
-
-    match publisher.order {
-        EventOrder::Input => {
-            let completing =
-                measured.map(move |item| publisher.complete_beside_patches(item, putter));
-            in_input_order(completing, concurrency)
-                .map(|event| (event, None))
-                .left_stream()
-        }
-        EventOrder::Feature => {
-            let identifying = measured.map(move |item| shared.identify(item, putter));
-            let identified = in_input_order(identifying, concurrency).map(|event| (event, None));
-            FeatureLanes::new(identified, concurrency).right_stream()
-        }
-    }
+    in_sending_order(
+        measured.map(move |item| (shared.identify(item, putter), None)),
+        publisher,
+    )
 }
 
 impl<'a> PublishRun<'a> {

@@ -132,12 +132,7 @@ impl UnpublishedEvent {
         fault: Fault,
         putter: &Putter,
     ) -> Self {
-        let mut failure = Self::failed(
-            &event.source,
-            event.location,
-            event.envelope.feature_id,
-            fault.detail.clone(),
-        );
+        let mut failure = event.failure(fault.detail.clone());
         if fault.kind == FaultKind::Configuration || putter.is_out().await {
             failure.stop = Some(fault);
         }

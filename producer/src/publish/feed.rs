@@ -4,7 +4,6 @@
 //! order among the other events.
 
 use std::{
-    future::ready,
     sync::{Arc, atomic::AtomicU64},
     task::Poll,
     time::Duration,
@@ -13,11 +12,10 @@ use std::{
 use bytes::Bytes;
 use futures_util::{
     FutureExt as _, StreamExt as _,
-    future::Either,
     stream::{self, BoxStream},
 };
 use geoclaim_common::{
-    Envelope, Fault, Setting, budget::Reservation, clock::Stopwatch, task::in_task,
+    Envelope, Fault, Setting, budget::Reservation, clock::Stopwatch,
     telemetry::trace::publish_in_trace,
 };
 use geoclaim_sources::{
@@ -33,7 +31,7 @@ use super::{
     event::PreparedEvent,
     identify::{IdentifiedEvent, Identifying},
     input::InputItem,
-    lanes::{FeatureLanes, ReleasedEvent, in_input_order},
+    lanes::{ReleasedEvent, in_sending_order},
     measure::off_thread,
     memory::{InputReservation, MemoryBudgets},
     receipts::{FeedReply, ReceiptPosition, UNANSWERED_EVENTS},
@@ -84,15 +82,7 @@ pub struct FeedInput {
     pub event_timeout: Option<Duration>,
 }
 
-/// Event that has left the queue.
-struct AdmittedEvent {
-    content: AdmittedContent,
-    metadata: EventMetadata,
-    location: SourceLocation,
-    reply: FeedReply,
-}
-
-/// What such an event says, with its reservation of memory.
+/// What an event says, with its reservation of memory.
 pub(super) enum AdmittedContent {
     Body(Bytes, InputReservation),
     Deletion(String, Reservation),
@@ -108,64 +98,15 @@ impl FeedInput {
         closing: oneshot::Receiver<()>,
     ) -> BoxStream<'static, ReleasedEvent> {
         let has_histories = self.has_histories;
-        let order = publisher.order;
-        let makes_patches = publisher.patcher.is_some();
-        let concurrency = publisher.settings.concurrency;
-
-        let identifying = self.admitted(&publisher, closing).map(move |event| {
-            let AdmittedEvent {
-                content,
-                metadata,
-                location,
-                reply,
-            } = event;
-            let identifying =
-                publisher.identify_content(content, metadata, location, &putter, has_histories);
-            identifying.map(move |event| (event, Some(reply)))
-        });
-
-        match order {
-            EventOrder::Input if makes_patches => identifying
-                .map(completed)
-                .map(in_task)
-                .buffered(concurrency)
-                .boxed(),
-            EventOrder::Input => {
-                in_input_order(identifying.map(completed).map(Box::pin), concurrency).boxed()
-            }
-            EventOrder::Feature => {
-                FeatureLanes::new(in_input_order(identifying, concurrency), concurrency).boxed()
-            }
-        }
-    }
-
-    /// Returns the events of the queue. When `closing` ends, it takes no more.
-    pub(super) fn queue(self, closing: oneshot::Receiver<()>) -> BoxStream<'static, FeedEvent> {
-        let mut events = self.events;
-        let mut closing = closing.fuse();
-        stream::poll_fn(move |context| {
-            if let Poll::Ready(Err(_)) = closing.poll_unpin(context) {
-                events.close();
-            }
-            events.poll_recv(context)
-        })
-        .boxed()
-    }
-
-    /// Returns the events in their order, each when it has its reservation.
-    fn admitted(
-        self,
-        publisher: &Publisher,
-        closing: oneshot::Receiver<()>,
-    ) -> BoxStream<'static, AdmittedEvent> {
         let deleted = Arc::clone(&self.deleted);
-        let queue = self.queue(closing);
-
         let budgets = MemoryBudgets::new(&publisher.settings, publisher.order);
         let unanswered = (publisher.order == EventOrder::Feature)
             .then(|| Arc::new(Semaphore::new(UNANSWERED_EVENTS)));
         let mut ids = EventIds::default();
-        queue
+
+        // The events come in their order, each when it has its reservation.
+        let admitted = self
+            .queue(closing)
             .enumerate()
             .then(move |(number, event)| {
                 let number = number as u64;
@@ -181,28 +122,39 @@ impl FeedInput {
                         reply.position = permit.map(|_permit| ReceiptPosition { number, _permit });
                     }
                     let content = event.content.admitted(budgets).await;
-                    // The event is in the publisher's memory budget now, and frees its reservation in the
-                    // queue.
+                    // The event is in the publisher's memory budget now, and frees its reservation in the queue.
                     drop(event.queue_reservation);
-                    AdmittedEvent {
+                    (
                         content,
-                        metadata: event.metadata,
-                        location: SourceLocation::in_table(number, false),
+                        event.metadata,
+                        SourceLocation::in_table(number, false),
                         reply,
-                    }
+                    )
                 }
-            })
-            .boxed()
-    }
-}
+            });
 
-/// Waits until an event is ready to send, or has failed.
-async fn completed(
-    identifying: impl Future<Output = (IdentifiedEvent, Option<FeedReply>)>,
-) -> ReleasedEvent {
-    match identifying.await {
-        (IdentifiedEvent::Ready(event), reply) => (event, reply),
-        (IdentifiedEvent::Pending(_, work), reply) => (work.await, reply),
+        let shared = Arc::clone(&publisher);
+        let identifying = admitted
+            .boxed()
+            .map(move |(content, metadata, location, reply)| {
+                let event =
+                    shared.identify_content(content, metadata, location, &putter, has_histories);
+                (event, Some(reply))
+            });
+        in_sending_order(identifying, &publisher).boxed()
+    }
+
+    /// Returns the events of the queue. When `closing` ends, it takes no more.
+    pub(super) fn queue(self, closing: oneshot::Receiver<()>) -> BoxStream<'static, FeedEvent> {
+        let mut events = self.events;
+        let mut closing = closing.fuse();
+        stream::poll_fn(move |context| {
+            if let Poll::Ready(Err(_)) = closing.poll_unpin(context) {
+                events.close();
+            }
+            events.poll_recv(context)
+        })
+        .boxed()
     }
 }
 
@@ -263,10 +215,9 @@ impl Publisher {
                 });
                 self.identify(measured_item, putter)
             }
-            AdmittedContent::Deletion(id, reservation) => {
-                let event = self.deletion(id, metadata, location, reservation, has_histories);
-                Either::Left(ready(event))
-            }
+            AdmittedContent::Deletion(id, reservation) => self
+                .deletion(id, metadata, location, reservation, has_histories)
+                .at_once(),
         }
     }
 

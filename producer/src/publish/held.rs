@@ -3,9 +3,9 @@
 //! They wait with their envelopes and their compressed bodies, so nothing is measured or compressed twice. No body
 //! is stored before its event is released.
 
-use std::{collections::VecDeque, future::ready, io, sync::Arc};
+use std::{collections::VecDeque, io, sync::Arc};
 
-use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _, stream};
 use geoclaim_common::{
     Body, ClaimCheck, Envelope, Fault, Setting, Spool,
     sort::{ScratchFile, ScratchReader},
@@ -20,7 +20,7 @@ use super::{
     event::{Prepared, PreparedEvent, UnpublishedEvent},
     identify::IdentifiedEvent,
     input::{BATCH, admit},
-    lanes::{FeatureLanes, ReleasedEvent, in_input_order},
+    lanes::{ReleasedEvent, in_sending_order},
     memory::MemoryBudgets,
 };
 use crate::put::Putter;
@@ -93,24 +93,8 @@ impl HeldEvents {
         let shared = Arc::new(publisher.clone());
         let events = stream::poll_fn(move |context| events.poll_recv(context))
             .take_until(shutdown)
-            .map(move |event| begin_to_store(event, &shared, &putter));
-
-        let concurrency = publisher.settings.concurrency;
-        match publisher.order {
-            EventOrder::Input => {
-                // In tasks, so that the uploads continue while the run waits for the writer.
-                let storing = events.map(|event| match event {
-                    IdentifiedEvent::Ready(event) => ready(event).left_future(),
-                    IdentifiedEvent::Pending(_, work) => in_task(work).right_future(),
-                });
-                in_input_order(storing, concurrency)
-                    .map(|event| (event, None))
-                    .left_stream()
-            }
-            EventOrder::Feature => {
-                FeatureLanes::new(events.map(|event| (event, None)), concurrency).right_stream()
-            }
-        }
+            .map(move |event| (begin_to_store(event, &shared, &putter).at_once(), None));
+        in_sending_order(events, publisher)
     }
 
     /// Reads the events on a separate thread, each when it fits into the memory budget.
@@ -195,10 +179,16 @@ fn begin_to_store(
         return IdentifiedEvent::Ready(Ok(event));
     };
     let id = event.envelope.feature_id.clone();
+    let order = publisher.order;
     let publisher = Arc::clone(publisher);
     let putter = Arc::clone(putter);
     let work = async move { publisher.put_body(event, *body, &putter).await };
-    IdentifiedEvent::Pending(id, Box::pin(work))
+    let work = match order {
+        // In a task, so that the upload continues while the run waits for the writer. A lane has its own.
+        EventOrder::Input => in_task(work),
+        EventOrder::Feature => Box::pin(work),
+    };
+    IdentifiedEvent::Pending(id, work)
 }
 
 fn unusable(error: io::Error) -> Fault {

@@ -1,7 +1,7 @@
 //! Finds the feature of an event before its body is measured, compressed and stored. Later events of
 //! other features need to wait only for this step.
 //!
-//! A feed comes this way also with [`EventOrder::Input`]. Its bodies are then measured first.
+//! With [`EventOrder::Input`], nothing passes, so a body is measured first.
 
 use std::{
     future::{Ready, ready},
@@ -16,6 +16,7 @@ use super::{
     EventOrder, Publisher,
     event::Prepared,
     measure::{MeasuredEvent, MeasuredItem, UnmeasuredBody, off_thread},
+    report::add,
 };
 use crate::{IdRule, put::Putter};
 
@@ -29,17 +30,34 @@ pub(super) enum IdentifiedEvent {
 /// Work that identifies an event. For a small body, it is done already.
 pub(super) type Identifying = Either<Ready<IdentifiedEvent>, BoxFuture<'static, IdentifiedEvent>>;
 
+impl IdentifiedEvent {
+    /// Waits until the event is ready to send, or has failed.
+    pub(super) async fn completed(self) -> Prepared {
+        match self {
+            Self::Ready(event) => event,
+            Self::Pending(_, work) => work.await,
+        }
+    }
+
+    /// Returns the event as one that needs no work to be identified.
+    pub(super) fn at_once(self) -> Identifying {
+        Either::Left(ready(self))
+    }
+}
+
 impl Publisher {
+    /// Counts an item as read, and begins to find its feature.
     pub(super) fn identify(
         self: &Arc<Self>,
         item: MeasuredItem,
         putter: &Arc<Putter>,
     ) -> Identifying {
-        self.count_read(&item);
+        let (MeasuredItem::Done(_, bytes) | MeasuredItem::Unmeasured(_, bytes)) = item;
+        add(&self.counters.read, 1);
+        add(&self.counters.bytes_read, bytes as u64);
+
         match item {
-            MeasuredItem::Done(event, _) => {
-                Either::Left(ready(self.identify_measured(event, putter)))
-            }
+            MeasuredItem::Done(event, _) => self.identify_measured(event, putter).at_once(),
             MeasuredItem::Unmeasured(unmeasured, _) => {
                 let identifying = Arc::clone(self).identify_large(unmeasured, Arc::clone(putter));
                 Either::Right(Box::pin(identifying))

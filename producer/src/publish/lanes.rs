@@ -5,26 +5,64 @@
 
 use std::{
     collections::{HashMap, VecDeque},
+    future::ready,
     pin::Pin,
     task::{Context, Poll},
 };
 
 use futures_util::{
     FutureExt as _, Stream, StreamExt as _,
-    future::BoxFuture,
+    future::{BoxFuture, Either},
     stream::{self, Fuse, FusedStream as _, FuturesOrdered},
 };
+use geoclaim_common::task::in_task;
 use tokio::task::JoinSet;
 use tracing::{Instrument as _, instrument::WithSubscriber as _};
 
-use super::{event::Prepared, identify::IdentifiedEvent, receipts::FeedReply};
+use super::{
+    EventOrder, Publisher,
+    event::Prepared,
+    identify::{IdentifiedEvent, Identifying},
+    receipts::FeedReply,
+};
 
 /// Event that may be sent or reported now.
 pub(super) type ReleasedEvent = (Prepared, Option<FeedReply>);
 
+/// Finishes the work on some events concurrently, and returns them in the order that the publisher promises.
+pub(super) fn in_sending_order<S: Stream<Item = (Identifying, Option<FeedReply>)>>(
+    events: S,
+    publisher: &Publisher,
+) -> impl Stream<Item = ReleasedEvent> + use<S> {
+    let concurrency = publisher.settings.concurrency;
+    if publisher.order == EventOrder::Feature {
+        let identifying = events.map(|(event, reply)| event.map(|event| (event, reply)));
+        return FeatureLanes::new(in_input_order(identifying, concurrency), concurrency)
+            .right_stream();
+    }
+
+    let makes_patches = publisher.patcher.is_some();
+    let completing = events.map(move |(event, reply)| {
+        let mut work = match event {
+            Either::Left(known) => match known.into_inner() {
+                // A small inline body needs no allocation.
+                IdentifiedEvent::Ready(event) => return ready((event, reply)).left_future(),
+                IdentifiedEvent::Pending(_, work) => work,
+            },
+            Either::Right(identifying) => identifying.then(IdentifiedEvent::completed).boxed(),
+        };
+        if makes_patches {
+            // An upload must continue while the run waits for the patch of an earlier event.
+            work = in_task(work);
+        }
+        work.map(|event| (event, reply)).right_future()
+    });
+    in_input_order(completing, concurrency).left_stream()
+}
+
 /// Does the same as `StreamExt::buffered`, but queues no work that is done at once, as that of a
 /// small event is.
-pub(super) fn in_input_order<F: Future + Unpin>(
+fn in_input_order<F: Future + Unpin>(
     input: impl Stream<Item = F>,
     concurrency: usize,
 ) -> impl Stream<Item = F::Output> {
@@ -62,7 +100,7 @@ struct LaneEntry {
 type FinishedWork = (String, u64, Prepared);
 
 /// Stream of the events of `input`, in which only those of one feature keep their order.
-pub(super) struct FeatureLanes<S> {
+struct FeatureLanes<S> {
     input: Pin<Box<Fuse<S>>>,
     lanes: HashMap<String, VecDeque<LaneEntry>>,
     count: u64,
@@ -76,7 +114,7 @@ pub(super) struct FeatureLanes<S> {
 
 impl<S: Stream<Item = (IdentifiedEvent, Option<FeedReply>)>> FeatureLanes<S> {
     /// Works on at most `concurrency` events at the same time.
-    pub(super) fn new(input: S, concurrency: usize) -> Self {
+    fn new(input: S, concurrency: usize) -> Self {
         Self {
             input: Box::pin(input.fuse()),
             lanes: HashMap::new(),

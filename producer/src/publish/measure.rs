@@ -107,19 +107,12 @@ impl Publisher {
         }
     }
 
-    /// Counts an item as read.
-    pub(super) fn count_read(&self, item: &MeasuredItem) {
-        let (MeasuredItem::Done(_, bytes) | MeasuredItem::Unmeasured(_, bytes)) = item;
-        add(&self.counters.read, 1);
-        add(&self.counters.bytes_read, *bytes as u64);
-    }
-
     /// Measures a large body on a thread of its own.
     pub(super) async fn measure_off_thread(
-        &self,
+        self: &Arc<Self>,
         unmeasured: Box<UnmeasuredBody>,
     ) -> MeasuredEvent {
-        let publisher = self.clone();
+        let publisher = Arc::clone(self);
         let (source, body, reservation) = *unmeasured;
         // Also a body in the spool needs its reservation: its corrected and compressed forms are in memory.
         let reservation = reservation.granted().await;

@@ -9,10 +9,10 @@
 //! in flight can still arrive. Only `version` then shows which event of the feature is newer.
 //! A feed is the exception: its sender gets the error, and can send the feature again.
 //!
-//! An event enters through `input.rs`, as do the rows of `batch.rs`, or through `feed.rs`, and passes `measure.rs`, `store.rs` and `delivery.rs`.
-//! For a feed, and with [`EventOrder::Feature`], `identify.rs` starts the measuring of a large body,
-//! and the storing. `independent.rs` takes the place of `delivery.rs` for a feed whose events have their own
-//! timeouts. Both end with the steps of `record.rs`. The events of an input that is judged first wait in `held.rs`.
+//! An event enters through `input.rs`, as do the rows of `batch.rs`, or through `feed.rs`. It passes `measure.rs`,
+//! `identify.rs`, `store.rs`, `lanes.rs` and `delivery.rs`. `independent.rs` takes the place of the last two for a feed
+//! whose events have their own timeouts. Both end with the steps of `record.rs`. The events of an input that is judged
+//! first wait in `held.rs`.
 
 mod batch;
 mod builder;
@@ -125,11 +125,6 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Returns the settings.
-    pub fn settings(&self) -> &PublishSettings {
-        &self.settings
-    }
-
     /// Returns the counters, which can be read while the publisher runs.
     pub fn counters(&self) -> Arc<PublishCounters> {
         Arc::clone(&self.counters)

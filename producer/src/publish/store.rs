@@ -1,12 +1,6 @@
-//! Compresses and stores a body that is not inline. A body that is not measured yet goes through `measure.rs` first.
-
-use std::{
-    future::{Ready, ready},
-    sync::Arc,
-};
+//! Compresses and stores a body that is not inline.
 
 use ::metrics::{counter, histogram};
-use futures_util::future::{BoxFuture, Either};
 use geoclaim_common::{
     Body, ClaimCheck, Fault,
     clock::Stopwatch,
@@ -19,54 +13,13 @@ use tracing::Instrument as _;
 use super::{
     Publisher,
     event::{Prepared, PreparedEvent, UnpublishedEvent},
-    measure::{MeasuredItem, off_thread},
+    measure::off_thread,
     prepare::{HashedBody, fit},
     report::add,
 };
 use crate::put::{PutOutcome, PutReceipt, Putter};
 
 impl Publisher {
-    /// Measures a large body and, if a body is not inline, stores it. A small inline body is ready at
-    /// once, because the future of the other steps has several KiB.
-    pub(super) fn complete<'a>(
-        &'a self,
-        item: MeasuredItem,
-        putter: &'a Putter,
-    ) -> Either<Ready<Prepared>, BoxFuture<'a, Prepared>> {
-        self.count_read(&item);
-        match item {
-            MeasuredItem::Done(Ok((event, None)), _) => Either::Left(ready(Ok(event))),
-            MeasuredItem::Done(Err(event), _) => Either::Left(ready(Err(event))),
-            MeasuredItem::Done(Ok((event, Some(body))), _) => {
-                Either::Right(Box::pin(self.store(event, *body, putter)))
-            }
-            MeasuredItem::Unmeasured(unmeasured, _) => Either::Right(Box::pin(async move {
-                match self.measure_off_thread(unmeasured).await? {
-                    (event, Some(body)) => self.store(event, *body, putter).await,
-                    (event, None) => Ok(event),
-                }
-            })),
-        }
-    }
-
-    /// Does the same, but in a task if the publisher makes patches. The upload then continues while
-    /// the run waits for the patch of an earlier event.
-    pub(super) fn complete_beside_patches<'a>(
-        &'a self,
-        item: MeasuredItem,
-        putter: &'a Arc<Putter>,
-    ) -> Either<Ready<Prepared>, BoxFuture<'a, Prepared>> {
-        let is_ready = matches!(item, MeasuredItem::Done(Ok((_, None)) | Err(_), _));
-        if is_ready || self.patcher.is_none() {
-            return self.complete(item, putter);
-        }
-        let publisher = self.clone();
-        let putter = Arc::clone(putter);
-        Either::Right(in_task(
-            async move { publisher.complete(item, &putter).await },
-        ))
-    }
-
     /// Stores a body, unless the state and the store have it already.
     pub(super) async fn store(
         &self,

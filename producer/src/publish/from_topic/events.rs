@@ -27,7 +27,7 @@ use crate::{
         pointer::Pointer,
     },
     publish::{
-        Problem, ProblemKind, Publisher, event::PreparedEvent, input::InputItem,
+        EventOrder, Problem, ProblemKind, Publisher, event::PreparedEvent, input::InputItem,
         memory::InputReservation, patch::LONGEST_WAIT, prepare::record_of, report::add,
     },
     put::PutReceipt,
@@ -285,7 +285,7 @@ impl TopicRun {
         event: &ForeignEvent,
         events: &mut RecordEvents,
     ) -> Result<(), Fault> {
-        let publisher = self.for_feature(&feature);
+        let publisher = Arc::new(self.for_feature(&feature));
         // Measuring demands a reservation for each body. An unlimited budget grants it at once.
         let budget = Budget::new(u64::MAX);
         let mut text = Source::of_record(source, feature.body);
@@ -309,10 +309,8 @@ impl TopicRun {
                 item,
             };
 
-            match publisher
-                .complete(publisher.measure_if_small(item), &self.putter)
-                .await
-            {
+            let identifying = publisher.identify(publisher.measure_if_small(item), &self.putter);
+            match identifying.await.completed().await {
                 Ok(prepared) => {
                     let PreparedEvent {
                         mut envelope,
@@ -390,6 +388,8 @@ impl TopicRun {
     /// Returns a publisher with the settings for this feature.
     fn for_feature(&self, feature: &ForeignFeature) -> Publisher {
         let mut publisher = self.publisher.clone();
+        // An envelope is committed with the offset of its record, so it cannot pass another one.
+        publisher.order = EventOrder::Input;
         // The feature gets its final id only after its body is stored.
         publisher.patcher = None;
         if let Some(crs) = feature.crs {

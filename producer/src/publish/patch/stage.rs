@@ -1,17 +1,17 @@
 //! The step of a run between storing a body and sending its envelope.
 
-use std::{future::ready, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture};
+use futures_util::{Stream, StreamExt as _, future::BoxFuture};
 use geoclaim_common::patch::PatchCheck;
 use tokio::sync::watch;
 
 use super::{LONGEST_WAIT, Patcher};
 use crate::publish::{
-    EventOrder, Publisher,
+    Publisher,
     event::{Prepared, PreparedEvent},
     identify::IdentifiedEvent,
-    lanes::{FeatureLanes, ReleasedEvent},
+    lanes::{ReleasedEvent, in_sending_order},
 };
 
 /// Adds patches to events that are ready to send, and keeps the order that the publisher promises.
@@ -23,22 +23,9 @@ pub(in crate::publish) fn with_patches<S: Stream<Item = ReleasedEvent>>(
     let Some(patcher) = publisher.patcher.clone() else {
         return events.left_stream();
     };
-    let concurrency = publisher.settings.concurrency;
-    let patching_events =
-        events.map(move |(event, reply)| (begin(&patcher, event, &is_stopping), reply));
-    let patched = match publisher.order {
-        EventOrder::Input => patching_events
-            .map(|(event, reply)| match event {
-                IdentifiedEvent::Ready(event) => ready((event, reply)).left_future(),
-                IdentifiedEvent::Pending(_, work) => {
-                    work.map(|event| (event, reply)).right_future()
-                }
-            })
-            .buffered(concurrency)
-            .left_stream(),
-        EventOrder::Feature => FeatureLanes::new(patching_events, concurrency).right_stream(),
-    };
-    patched.right_stream()
+    let patching =
+        events.map(move |(event, reply)| (begin(&patcher, event, &is_stopping).at_once(), reply));
+    in_sending_order(patching, publisher).right_stream()
 }
 
 fn begin(
