@@ -1,12 +1,6 @@
 //! The choice of columns of a topic and their types, which the file of its writer remembers.
 
-use std::{
-    collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
     Fault,
@@ -84,8 +78,6 @@ struct ChoiceFile {
     forgets: bool,
     /// The choice and the types that need no request.
     stored: Mutex<(ColumnChoice, Option<Vec<DatabaseColumn>>)>,
-    /// Whether a source has stored its choice.
-    has_stored: AtomicBool,
 }
 
 impl TopicColumns {
@@ -118,7 +110,6 @@ impl TopicColumns {
             is_endless: !matches!(job.input, JobInput::Sources(_) | JobInput::Nothing),
             forgets: job.forgets_columns,
             stored: Mutex::new((entry.columns.clone(), Some(types))),
-            has_stored: AtomicBool::new(false),
         });
         if job.deletes_missing && remembered.kept.is_none() && remembered.published.is_none() {
             // No whole input has checked these names, so they can be mistyped.
@@ -148,12 +139,6 @@ impl TopicColumns {
     /// Stores the choice and the types, unless the file has them.
     pub(super) async fn store(&self) -> Result<(), Fault> {
         self.file.store(&self.ledger).await
-    }
-
-    /// Returns whether a source has stored its choice.
-    #[cfg(feature = "postgis")]
-    pub(super) fn is_stored(&self) -> bool {
-        self.file.has_stored.load(Ordering::Relaxed)
     }
 
     /// Names the undecided columns that no notice of the job has named yet.
@@ -225,8 +210,6 @@ impl ChoiceFile {
 
 impl ChoiceMemory for ChoiceFile {
     fn keep(&self, ledger: &ColumnLedger) -> Result<(), Fault> {
-        self.runtime.block_on(self.store(ledger))?;
-        self.has_stored.store(true, Ordering::Relaxed);
-        Ok(())
+        self.runtime.block_on(self.store(ledger))
     }
 }

@@ -9,9 +9,11 @@ use std::{
 };
 
 use geoclaim_common::{Clock as _, Envelope, Fault, clock::SystemClock};
-use geoclaim_producer::{EventMetadata, identity::EventIds, publish::record_of};
+use geoclaim_producer::{
+    EventMetadata, history::forget_deleted, identity::EventIds, publish::record_of,
+};
 
-use super::{late_deletions::remove_late, plain, topic::OpenTopic};
+use super::{late_deletions::remove_late, topic::OpenTopic};
 
 /// Approximate number of deletions that are in memory at the same time.
 pub(super) const BATCH: usize = 20_000;
@@ -57,7 +59,8 @@ pub(super) async fn delete_named(
         .map(|deletion| deletion.feature_id.clone())
         .collect();
     if !topic.is_dry_run {
-        plain::forget(&topic.store, &ids).await?;
+        // First: if the process is killed between the two, only an unchanged feature is applied again.
+        forget_deleted(&topic.store, &ids).await?;
     }
     send(topic, deletions.into_iter(), tally).await?;
     Ok(ids)

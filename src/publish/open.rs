@@ -14,7 +14,7 @@ use geoclaim_shard::plumbing::NoticeList;
 
 use super::{
     Compression, JobInput, OpenPublish, PublishJob, bases::StateBases, columns::TopicColumns,
-    kind::PublishKind, plain, run::PublishParts, topic::OpenTopic, writer::check_name,
+    kind::PublishKind, plain, topic::OpenTopic, writer::check_name,
 };
 use crate::{JobFuture, Notice};
 
@@ -88,13 +88,7 @@ impl PublishJob {
             }
 
             let is_endless = kind.is_endless();
-            let parts = PublishParts {
-                topic,
-                columns: columns.clone(),
-                named_deletions: self.deleted,
-                finder,
-            };
-            let opened = OpenPublish::new(publisher, kind, parts, self.on_problem)?;
+            let opened = OpenPublish::new(publisher, kind, topic, columns.clone(), finder, self)?;
             if is_endless {
                 columns.store().await?;
             }

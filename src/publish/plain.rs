@@ -6,7 +6,7 @@
 use std::ops::ControlFlow;
 
 use geoclaim_common::{Clock as _, Envelope, Fault, clock::SystemClock, store::Store};
-use geoclaim_producer::{RunHistory, history::forget_deleted};
+use geoclaim_producer::RunHistory;
 use geoclaim_shard::Connection;
 
 /// Returns what earlier runs of the same name have published. If the last one was killed, its
@@ -38,13 +38,4 @@ pub(super) async fn history(
     }
     history.keep(store, now).await?;
     Ok(history)
-}
-
-/// Removes features from the histories of runs. Call it before their deletion: if the process is
-/// killed between the two, only an unchanged feature is applied again.
-pub(super) async fn forget(store: &Store, ids: &[String]) -> Result<(), Fault> {
-    if ids.is_empty() {
-        return Ok(());
-    }
-    forget_deleted(store, ids).await
 }

@@ -22,7 +22,7 @@ use serde::Serialize;
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use super::{
-    ChangeCounts,
+    ChangeCounts, PublishJob,
     bases::BaseFinder,
     changes::StateFilter,
     columns::TopicColumns,
@@ -31,19 +31,10 @@ use super::{
     topic::OpenTopic,
     upkeep::{confirm, keep_regularly},
 };
-use crate::{JobFuture, Notice, StateProgress, base::ProblemHandler};
+use crate::{JobFuture, Notice, StateProgress};
 
 /// Time between two polls for new notes about an input that may never end.
 const NOTE_INTERVAL: Duration = Duration::from_millis(250);
-
-/// What a job of any kind needs besides its publisher.
-pub(super) struct PublishParts {
-    pub(super) topic: Arc<OpenTopic>,
-    pub(super) columns: TopicColumns,
-    pub(super) named_deletions: Vec<(String, EventMetadata)>,
-    /// `None` if the job makes no patches.
-    pub(super) finder: Option<BaseFinder>,
-}
 
 /// Result of a publish job.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -188,7 +179,11 @@ impl PublishStatus {
 pub struct OpenPublish {
     publisher: Publisher,
     pub(super) kind: PublishKind,
-    parts: PublishParts,
+    topic: Arc<OpenTopic>,
+    columns: TopicColumns,
+    named_deletions: Vec<(String, EventMetadata)>,
+    /// `None` if the job makes no patches.
+    finder: Option<BaseFinder>,
     status: PublishStatus,
     /// First problem, if the caller has no function for problems.
     unhandled: Arc<OnceLock<Problem>>,
@@ -198,14 +193,16 @@ impl OpenPublish {
     pub(super) fn new(
         publisher: PublisherBuilder,
         kind: PublishKind,
-        parts: PublishParts,
-        on_problem: Option<ProblemHandler>,
+        topic: Arc<OpenTopic>,
+        columns: TopicColumns,
+        finder: Option<BaseFinder>,
+        job: PublishJob,
     ) -> Result<Self, Fault> {
         let unhandled = Arc::new(OnceLock::new());
         let first = Arc::clone(&unhandled);
         let is_independent = matches!(kind, PublishKind::Feed(_, Some(_)));
         let publisher = publisher
-            .on_problem(move |problem| match &on_problem {
+            .on_problem(move |problem| match &job.on_problem {
                 Some(on_problem) => on_problem(problem),
                 None => {
                     // A feed may never end, so its problems cannot wait for the result.
@@ -218,20 +215,23 @@ impl OpenPublish {
             .build()?;
 
         let status = PublishStatus(Arc::new(PublishState {
-            run: publisher.settings().run.clone(),
+            run: topic.settings.run.clone(),
             started: Stopwatch::start(),
             counters: publisher.counters(),
             input_notes: publisher.notes(),
             report: OnceLock::new(),
             deleted: DeletionTally::default(),
             filter: kind.filter(),
-            progress: parts.topic.progress.clone(),
-            notices: parts.topic.notices.clone(),
+            progress: topic.progress.clone(),
+            notices: topic.notices.clone(),
         }));
         Ok(Self {
             publisher,
             kind,
-            parts,
+            topic,
+            columns,
+            named_deletions: job.deleted,
+            finder,
             status,
             unhandled,
         })
@@ -254,7 +254,7 @@ impl OpenPublish {
     /// - [`FaultKind::Configuration`] if the topic has another writer by now.
     /// - [`FaultKind::Mismatch`] if the state of the topic differs from a whole dataset at the end.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<Published, Fault> {
-        let connection = self.parts.topic.connection.clone();
+        let connection = self.topic.connection.clone();
         run_until_refused(connection, shutdown, |shutdown| self.boxed_run(shutdown)).await
     }
 
@@ -262,7 +262,7 @@ impl OpenPublish {
     fn boxed_run(self, shutdown: Shutdown) -> JobFuture<Published> {
         Box::pin(async move {
             let shutdown = shutdown.shared();
-            let topic = &self.parts.topic;
+            let topic = &self.topic;
             // Publishers of the whole topic wait for each other.
             let lease = if matches!(self.kind, PublishKind::Whole(..)) && !topic.is_dry_run {
                 tokio::select! {
@@ -283,11 +283,10 @@ impl OpenPublish {
     async fn run(mut self, shutdown: Shared<impl Future<Output = ()>>) -> Result<Published, Fault> {
         // Dropping the set aborts the task, also on an early return.
         let mut finder_task = JoinSet::new();
-        if let Some(finder) = self.parts.finder.take() {
+        if let Some(finder) = self.finder.take() {
             finder_task.spawn(finder.run());
         }
-        let parts = &self.parts;
-        let topic = &*parts.topic;
+        let topic = &*self.topic;
         let status = &*self.status.0;
         let mut is_complete = true;
         if let Some(filter) = &status.filter {
@@ -351,7 +350,7 @@ impl OpenPublish {
             let mut reported_kinds = BTreeSet::new();
             loop {
                 tokio::time::sleep(NOTE_INTERVAL).await;
-                parts.columns.report(&status.notices);
+                self.columns.report(&status.notices);
                 for note in status.input_notes.all() {
                     if is_endless && reported_kinds.insert(note.kind) {
                         status.notices.give(Notice::Input(note));
@@ -366,7 +365,7 @@ impl OpenPublish {
             refusal = topic.topic_writer.replaced() => Err(refusal),
         };
         drop(finder_task);
-        parts.columns.report(&status.notices);
+        self.columns.report(&status.notices);
 
         let report = status.end_input(report)?;
         let missing_pages = status.input_notes.missing_pages(report.repeated_ids);
@@ -382,7 +381,7 @@ impl OpenPublish {
             if let Some(cause) = missing_pages {
                 status.notices.give(Notice::MissingPages { cause });
             }
-            delete_named(topic, &parts.named_deletions, &status.deleted)
+            delete_named(topic, &self.named_deletions, &status.deleted)
                 .await
                 .map(drop)
         };

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use geoclaim_common::{Fault, Setting, message::NOTHING_SENT};
 use geoclaim_producer::{
     EventMetadata, PublishReport,
-    history::{read_feature_list, write_feature_list},
+    history::{forget_deleted, read_feature_list, write_feature_list},
     publish::InputJudge,
     read::InputNotes,
 };
@@ -23,7 +23,6 @@ use super::{
     changes::{FilterKind, StateFilter},
     columns::TopicColumns,
     deletions::{BATCH, DeletionTally, delete_missing, delete_named},
-    plain,
     topic::OpenTopic,
 };
 
@@ -190,7 +189,7 @@ impl WholeInput {
                 .await?;
             next = next_cursor;
             if topic.is_plain {
-                plain::forget(&topic.store, &ids).await?;
+                forget_deleted(&topic.store, &ids).await?;
             }
             delete_missing(topic, ids, tally).await?;
         }

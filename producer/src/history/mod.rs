@@ -364,6 +364,9 @@ impl RunHistory {
 /// # Errors
 /// The errors of the store.
 pub async fn forget_deleted(store: &Store, feature_ids: &[String]) -> Result<(), Fault> {
+    if feature_ids.is_empty() {
+        return Ok(());
+    }
     let features: Vec<u64> = feature_ids
         .iter()
         .map(|id| hash(&[id.as_bytes()]))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use geoclaim_common::{ClaimCheck, Envelope, Fault, clock::Stopwatch, task::in_task};
+use geoclaim_common::{ClaimCheck, Envelope, Fault, clock::Stopwatch};
 use geoclaim_producer::{history::read_feature_list, plumbing::FollowSetback, publish::PatchBases};
 use geoclaim_shard::plumbing::{CurrentState, KnownFeatures};
 
@@ -14,21 +14,13 @@ use super::{
 };
 use crate::publish::changes::{FilterKind, StateFilter};
 
-/// Finds the bases of patches among the features that a filter knows.
-struct FilterBases(Arc<StateFilter>);
-
-impl PatchBases for FilterBases {
+/// A follower finds the bases of patches among the features that its filter knows.
+impl PatchBases for StateFilter {
     fn base_of(&self, event: Envelope) -> BoxFuture<'_, Result<Option<ClaimCheck>, Fault>> {
-        let filter = Arc::clone(&self.0);
-        // In a task, because the run does not poll this future while it waits for the filter.
-        in_task(async move {
-            let needs_outline = false;
-            filter
-                .with_features(move |features, worker| {
-                    features.stored_body(&event, needs_outline, worker)
-                })
-                .await
-        })
+        let needs_outline = false;
+        Box::pin(self.with_features(move |features, worker| {
+            features.stored_body(&event, needs_outline, worker)
+        }))
     }
 }
 
@@ -105,7 +97,7 @@ impl TableRounds {
             .publisher(self.job.order, &view.columns)
             .change_filter(Arc::clone(&filter) as _);
         if self.job.makes_patches {
-            builder = builder.patches_from(Arc::new(FilterBases(Arc::clone(&filter))));
+            builder = builder.patches_from(Arc::clone(&filter) as _);
         }
         let engine = builder.build()?;
         Ok(Box::new(RowPublisher { engine, filter }))

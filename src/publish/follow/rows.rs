@@ -51,8 +51,8 @@ impl TableRounds {
         let mut publisher = self.take_publisher(view).await?;
         let (run, options, notes) = publisher.engine.begin_batch();
         let (rows, batch) = blocking(move || Ok((batch.read(run, options, &notes), batch))).await?;
-        // A request for all columns holds for those of the first reading, and not for later ones.
-        self.job.forgets_columns &= !view.columns.is_stored();
+        // A request for all columns holds for those of the first reading, which has stored them, and not for later ones.
+        self.job.forgets_columns &= rows.is_err();
 
         let published = match rows {
             Ok(rows) => {
