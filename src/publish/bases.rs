@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use geoclaim_common::{ClaimCheck, Envelope, Fault, Spool, clock::Stopwatch};
 use geoclaim_producer::publish::PatchBases;
@@ -60,16 +61,15 @@ impl StateBases {
     }
 }
 
+#[async_trait]
 impl PatchBases for StateBases {
-    fn base_of(&self, event: Envelope) -> BoxFuture<'_, FoundBase> {
+    async fn base_of(&self, event: Envelope) -> FoundBase {
         let (sender, answer) = oneshot::channel();
         let _ = self.0.send((event, sender));
-        Box::pin(async move {
-            answer.await.unwrap_or_else(|_| {
-                Err(Fault::unavailable(
-                    "cannot find the base: the job has ended",
-                ))
-            })
+        answer.await.unwrap_or_else(|_| {
+            Err(Fault::unavailable(
+                "cannot find the base: the job has ended",
+            ))
         })
     }
 }

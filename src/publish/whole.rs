@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use geoclaim_common::{Fault, Setting, message::NOTHING_SENT};
 use geoclaim_producer::{
     EventMetadata, PublishReport,
@@ -204,30 +204,25 @@ impl WholeInput {
     }
 }
 
+#[async_trait]
 impl InputJudge for WholeInput {
-    fn accepts<'a>(
-        &'a self,
-        report: PublishReport,
-        notes: &'a InputNotes,
-    ) -> BoxFuture<'a, Result<bool, Fault>> {
-        Box::pin(async move {
-            if let Some(refusal) = self.find_refusal(&report, notes).await? {
-                // The missing features can be those of a writer that has come first.
-                self.topic.topic_writer.check().await?;
-                self.refusal.get_or_init(|| refusal);
-                return Ok(false);
-            }
-            // Enter the writer only after the input is accepted. Otherwise a mistaken run could claim a topic whose
-            // real writer has no name there yet.
-            let has_features = report.read > report.rejected + report.failed;
-            let is_empty_table =
-                report.read == 0 && !report.is_incomplete() && self.columns.has_types();
-            if (has_features || is_empty_table) && !self.topic.is_dry_run {
-                self.topic.topic_writer.enter().await?;
-                self.columns.store().await?;
-            }
-            Ok(true)
-        })
+    async fn accepts(&self, report: PublishReport, notes: &InputNotes) -> Result<bool, Fault> {
+        if let Some(refusal) = self.find_refusal(&report, notes).await? {
+            // The missing features can be those of a writer that has come first.
+            self.topic.topic_writer.check().await?;
+            self.refusal.get_or_init(|| refusal);
+            return Ok(false);
+        }
+        // Enter the writer only after the input is accepted. Otherwise a mistaken run could claim a topic whose
+        // real writer has no name there yet.
+        let has_features = report.read > report.rejected + report.failed;
+        let is_empty_table =
+            report.read == 0 && !report.is_incomplete() && self.columns.has_types();
+        if (has_features || is_empty_table) && !self.topic.is_dry_run {
+            self.topic.topic_writer.enter().await?;
+            self.columns.store().await?;
+        }
+        Ok(true)
     }
 }
 

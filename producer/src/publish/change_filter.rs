@@ -1,7 +1,7 @@
 //! The change filter decides which events of a publisher are sent, and gives them their ids.
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use geoclaim_common::{ClaimCheck, Envelope, Fault};
 use geoclaim_sources::read::InputNotes;
 
@@ -30,44 +30,39 @@ pub struct FilterDecision {
 /// Replaces the history of a run, for a publisher that knows the state of its topic.
 ///
 /// An error of a method stops the run.
+#[async_trait]
 pub trait ChangeFilter: Send + Sync {
     /// Does a part of the decision about an inline body in advance, on the thread that measures it.
     fn digest(&self, envelope: &Envelope) -> Option<i64>;
 
     /// Returns a claim check that the state has of the feature of an event, if the body may be the
     /// same. The flag says whether the change filter holds unchanged events back.
-    fn known_claim(
-        &self,
-        event: Envelope,
-    ) -> BoxFuture<'_, Result<Option<(ClaimCheck, bool)>, Fault>>;
+    async fn known_claim(&self, event: Envelope) -> Result<Option<(ClaimCheck, bool)>, Fault>;
 
     /// Returns whether the body of an event is stored before the decision. That repairs a missing or damaged
     /// one also if the event is not sent. Any other body is stored only for an event that is sent.
-    fn needs_body(&self, event: Envelope) -> BoxFuture<'_, Result<bool, Fault>>;
+    async fn needs_body(&self, event: Envelope) -> Result<bool, Fault>;
 
     /// Sets the event id of the next event of the input, and decides whether it is sent. `body` is its text
     /// unless that is inline, and `digest` the result of [`Self::digest`].
     ///
     /// # Errors
     /// [`FaultKind::Rejected`](geoclaim_common::FaultKind::Rejected) rejects only this event.
-    fn decide<'a>(
-        &'a self,
-        envelope: &'a mut Envelope,
-        body: Option<&'a Bytes>,
+    async fn decide(
+        &self,
+        envelope: &mut Envelope,
+        body: Option<&Bytes>,
         digest: Option<i64>,
-    ) -> BoxFuture<'a, Result<FilterDecision, Fault>>;
+    ) -> Result<FilterDecision, Fault>;
 
     /// Returns whether it sets the event ids. Otherwise the history of the run does.
     fn names_events(&self) -> bool;
 }
 
 /// Judges a whole input before anything of it is sent.
+#[async_trait]
 pub trait InputJudge: Send + Sync {
     /// Returns whether the events that have passed the change filter are sent. The report and the notes are those of
     /// the input, which is read to its end.
-    fn accepts<'a>(
-        &'a self,
-        report: PublishReport,
-        notes: &'a InputNotes,
-    ) -> BoxFuture<'a, Result<bool, Fault>>;
+    async fn accepts(&self, report: PublishReport, notes: &InputNotes) -> Result<bool, Fault>;
 }

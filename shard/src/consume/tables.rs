@@ -254,37 +254,6 @@ impl TableJobs {
         !self.job.has_end() && (needs_empty_sink || has_no_start)
     }
 
-    /// Runs the job of a table. Its earlier failures no longer count after `steady_time`.
-    async fn run_once(&self, table: &str, steady_time: Duration) -> Result<(), Fault> {
-        let is_twin = |other: &&String| *other != table && other.eq_ignore_ascii_case(table);
-        if self.job.is_copy()
-            && let Some(twin) = self.listed.lock().iter().find(is_twin)
-        {
-            return Err(Fault::configuration(format!(
-                "cannot copy the tables {table} and {twin}: their layers would differ only in case; hint: choose the tables, or sweep and forget one of the two topics"
-            )).about(Setting::Tables));
-        }
-
-        let count = self.statuses.lock().len();
-        let job = self.job.for_table(table, count, &self.budgets);
-        let Some(job) = self.unless_stopped(job.open()).await.transpose()? else {
-            return Ok(());
-        };
-
-        self.status_of(table).running = Some(job.status());
-        let healing = async {
-            tokio::time::sleep(steady_time).await;
-            self.status_of(table).end_failure();
-            pending::<Infallible>().await
-        };
-        let outcome = tokio::select! {
-            outcome = forward_shutdown(self.control.stopped(), |stop| job.boxed_run(stop)) => outcome,
-            never = healing => match never {},
-        };
-        self.status_of(table).end_run();
-        outcome.map(|_| self.status_of(table).end_failure())
-    }
-
     /// Answers the callers of [`ConsumeStatus::caught_up`].
     async fn answer_questions(&self) -> Infallible {
         let questions = &self.status.copy.questions;
@@ -332,7 +301,39 @@ struct ConsumedTable<'a> {
 #[async_trait]
 impl TableJob for ConsumedTable<'_> {
     async fn run(&mut self) -> Result<(), Fault> {
-        self.jobs.run_once(self.table, self.steady_time).await
+        let Self {
+            jobs,
+            table,
+            steady_time,
+            ..
+        } = *self;
+        let is_twin = |other: &&String| *other != table && other.eq_ignore_ascii_case(table);
+        if jobs.job.is_copy()
+            && let Some(twin) = jobs.listed.lock().iter().find(is_twin)
+        {
+            return Err(Fault::configuration(format!(
+                "cannot copy the tables {table} and {twin}: their layers would differ only in case; hint: choose the tables, or sweep and forget one of the two topics"
+            )).about(Setting::Tables));
+        }
+
+        let count = jobs.statuses.lock().len();
+        let job = jobs.job.for_table(table, count, &jobs.budgets);
+        let Some(job) = jobs.unless_stopped(job.open()).await.transpose()? else {
+            return Ok(());
+        };
+
+        jobs.status_of(table).running = Some(job.status());
+        let healing = async {
+            tokio::time::sleep(steady_time).await;
+            jobs.status_of(table).end_failure();
+            pending::<Infallible>().await
+        };
+        let outcome = tokio::select! {
+            outcome = forward_shutdown(jobs.control.stopped(), |stop| job.boxed_run(stop)) => outcome,
+            never = healing => match never {},
+        };
+        jobs.status_of(table).end_run();
+        outcome.map(|_| jobs.status_of(table).end_failure())
     }
 
     async fn fail(&mut self, cause: &Fault, run_time: Duration) -> Option<u32> {

@@ -20,7 +20,12 @@ impl Source {
             .as_ref()
             .and_then(|origin| origin.path.metadata().ok());
         let is_special = metadata.is_some_and(|metadata| !metadata.is_file() && !metadata.is_dir());
-        (self.is_repeatable && !is_special).then(|| Self {
+        (self.is_repeatable && !is_special).then(|| self.copy())
+    }
+
+    /// Returns a source with the same input and settings.
+    pub(super) fn copy(&self) -> Self {
+        Self {
             name: self.name.clone(),
             open: Arc::clone(&self.open),
             choice: self.choice.clone(),
@@ -33,6 +38,6 @@ impl Source {
             #[cfg(feature = "postgis")]
             table_address: self.table_address.clone(),
             ..*self
-        })
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, io, sync::mpsc};
 
-use geoclaim_common::{Fault, values::Cell};
+use geoclaim_common::values::Cell;
 use geoclaim_geometry::wkb::{ConvertedGeometry, SoundGeometry};
 
 use super::{
@@ -26,10 +26,8 @@ pub(crate) trait RowSink: Send + 'static {
     /// Returns whether the row with these cells is wanted. It is then added next.
     fn wants(&mut self, cells: &[Cell<'_>]) -> bool;
 
+    /// Takes a row. Fails if it takes no further one.
     fn add(&mut self, row: Result<&[u8], ReadProblem>) -> io::Result<()>;
-
-    /// Fails if it takes no further row.
-    fn check_time(&mut self) -> Result<(), Fault>;
 }
 
 enum RowTarget<'a> {

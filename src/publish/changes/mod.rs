@@ -6,8 +6,8 @@ mod named;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use geoclaim_common::{
     ClaimCheck, Envelope, Fault, FaultKind, clock::Stopwatch, envelope::Content,
 };
@@ -549,6 +549,7 @@ fn stopped() -> Fault {
     Fault::unavailable("cannot compare with the state: the job was stopped")
 }
 
+#[async_trait]
 impl ChangeFilter for StateFilter {
     fn digest(&self, envelope: &Envelope) -> Option<i64> {
         match envelope.content {
@@ -560,58 +561,49 @@ impl ChangeFilter for StateFilter {
         }
     }
 
-    fn known_claim(
+    async fn known_claim(&self, event: Envelope) -> Result<Option<(ClaimCheck, bool)>, Fault> {
+        if !self.kind.compares() {
+            return Ok(None);
+        }
+        let mut inner = self.inner.lock().await;
+        let claim = inner
+            .look_up(move |features, worker| features.stored_body(&event, true, worker))
+            .await?;
+        Ok(claim.zip(Some(inner.knows_whole_state && !self.resends)))
+    }
+
+    async fn needs_body(&self, event: Envelope) -> Result<bool, Fault> {
+        if self.is_dry_run || matches!(self.kind, FilterKind::PlainWhole { .. }) {
+            return Ok(false);
+        }
+        let mut inner = self.inner.lock().await;
+        inner.load(&event.feature_id).await?;
+        let known = inner.features()?.peek(&event.feature_id)?;
+        Ok(match self.kind {
+            // Before the judgement, only a body that is published already may be written.
+            FilterKind::Whole => !known.is_repeated && known.content == content_of(&event),
+            FilterKind::Correct { .. } => known.content.is_some(),
+            _ => true,
+        })
+    }
+
+    async fn decide(
         &self,
-        event: Envelope,
-    ) -> BoxFuture<'_, Result<Option<(ClaimCheck, bool)>, Fault>> {
-        Box::pin(async move {
-            if !self.kind.compares() {
-                return Ok(None);
-            }
-            let mut inner = self.inner.lock().await;
-            let claim = inner
-                .look_up(move |features, worker| features.stored_body(&event, true, worker))
-                .await?;
-            Ok(claim.zip(Some(inner.knows_whole_state && !self.resends)))
-        })
-    }
-
-    fn needs_body(&self, event: Envelope) -> BoxFuture<'_, Result<bool, Fault>> {
-        Box::pin(async move {
-            if self.is_dry_run || matches!(self.kind, FilterKind::PlainWhole { .. }) {
-                return Ok(false);
-            }
-            let mut inner = self.inner.lock().await;
-            inner.load(&event.feature_id).await?;
-            let known = inner.features()?.peek(&event.feature_id)?;
-            Ok(match self.kind {
-                // Before the judgement, only a body that is published already may be written.
-                FilterKind::Whole => !known.is_repeated && known.content == content_of(&event),
-                FilterKind::Correct { .. } => known.content.is_some(),
-                _ => true,
-            })
-        })
-    }
-
-    fn decide<'a>(
-        &'a self,
-        envelope: &'a mut Envelope,
-        stored_text: Option<&'a Bytes>,
+        envelope: &mut Envelope,
+        stored_text: Option<&Bytes>,
         digest: Option<i64>,
-    ) -> BoxFuture<'a, Result<FilterDecision, Fault>> {
-        Box::pin(async move {
-            let inner = &mut *self.inner.lock().await;
-            let content = digest.or_else(|| content_of(envelope));
-            let mut event = MetEvent {
-                encounter: self.meet(inner, &envelope.feature_id, content).await?,
-                envelope,
-                stored_text,
-                content,
-            };
-            Ok(FilterDecision {
-                action: self.action_for(inner, &mut event).await?,
-                is_repeated: event.encounter.is_repeated,
-            })
+    ) -> Result<FilterDecision, Fault> {
+        let inner = &mut *self.inner.lock().await;
+        let content = digest.or_else(|| content_of(envelope));
+        let mut event = MetEvent {
+            encounter: self.meet(inner, &envelope.feature_id, content).await?,
+            envelope,
+            stored_text,
+            content,
+        };
+        Ok(FilterDecision {
+            action: self.action_for(inner, &mut event).await?,
+            is_repeated: event.encounter.is_repeated,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use geoclaim_common::{ClaimCheck, Envelope, Fault, clock::Stopwatch};
 use geoclaim_producer::{history::read_feature_list, plumbing::FollowSetback, publish::PatchBases};
 use geoclaim_shard::plumbing::{CurrentState, KnownFeatures};
@@ -15,12 +15,14 @@ use super::{
 use crate::publish::changes::{FilterKind, StateFilter};
 
 /// A follower finds the bases of patches among the features that its filter knows.
+#[async_trait]
 impl PatchBases for StateFilter {
-    fn base_of(&self, event: Envelope) -> BoxFuture<'_, Result<Option<ClaimCheck>, Fault>> {
+    async fn base_of(&self, event: Envelope) -> Result<Option<ClaimCheck>, Fault> {
         let needs_outline = false;
-        Box::pin(self.with_features(move |features, worker| {
+        self.with_features(move |features, worker| {
             features.stored_body(&event, needs_outline, worker)
-        }))
+        })
+        .await
     }
 }
 

@@ -14,6 +14,7 @@ pub(super) mod stage;
 
 use std::{sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use geoclaim_common::{
@@ -53,9 +54,10 @@ pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(90);
 const ENCODER_BYTES: u64 = 1 << 20;
 
 /// Knows the bodies that were published before a publisher began.
+#[async_trait]
 pub trait PatchBases: Send + Sync {
     /// Returns the stored body that an event replaces.
-    fn base_of(&self, event: Envelope) -> BoxFuture<'_, Result<Option<ClaimCheck>, Fault>>;
+    async fn base_of(&self, event: Envelope) -> Result<Option<ClaimCheck>, Fault>;
 }
 
 /// Reason why an event has no patch.

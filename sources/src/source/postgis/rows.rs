@@ -198,9 +198,6 @@ impl DatabaseRows {
                     .map_err(fault_of)?;
                 self.end_row(&row, &cells, writer).map_err(unread)?;
             }
-            if let Some(sink) = writer.sink() {
-                sink.check_time()?;
-            }
         }
         Ok(())
     }

@@ -5,7 +5,6 @@
 use std::{io, sync::Arc, time::Duration};
 
 use geoclaim_common::{
-    Fault,
     clock::Stopwatch,
     sort::{ScratchFile, ScratchReader},
     values::Cell,
@@ -85,7 +84,13 @@ impl KeyBatch {
         notes: &InputNotes,
     ) -> Result<impl Iterator<Item = Result<InputBody, ReadProblem>> + use<>, ReadProblem> {
         self.bodies = ScratchFile::new(&options.spool);
-        let source = self.described.table.source().in_run(run);
+        let source = self
+            .described
+            .table
+            .template
+            .copy()
+            .with_all_rows()
+            .in_run(run);
         let checks = source.opened_with(options, notes, &mut |opening| self.select(opening));
 
         let mut bodies = ScratchReader::new(std::mem::take(&mut self.bodies));
@@ -162,18 +167,17 @@ impl RowSink for KeyBatch {
     }
 
     fn add(&mut self, row: Result<&[u8], ReadProblem>) -> io::Result<()> {
+        let is_body = row.is_ok();
         if let Ok(body) = row {
             self.bodies.append(body)?;
         }
         self.lengths.push(row.map(|body| body.len() as u64));
         self.indices.extend(self.current);
-        Ok(())
-    }
 
-    fn check_time(&mut self) -> Result<(), Fault> {
-        if self.elapsed() > READING_TIME && self.indices.len() < self.keys.len() {
+        // Failing rows do not end the batch, so that a whole series of them is noticed.
+        if is_body && self.elapsed() > READING_TIME && self.indices.len() < self.keys.len() {
             self.end = Some(BatchEnd::Cut);
-            return Err(Fault::unavailable("the time of the batch is up"));
+            return Err(io::Error::other("the time of the batch is up"));
         }
         Ok(())
     }

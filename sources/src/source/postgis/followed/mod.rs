@@ -37,18 +37,13 @@ pub use setback::FollowSetback;
 /// A table, with the settings by which its rows become features.
 pub struct FollowedTable {
     address: Arc<TableAddress>,
-    /// The source that the user has made. It is never opened.
+    /// The source that the user has made. It is never opened, but its settings check the rows of each batch.
     template: Source,
     id_rule: IdRule,
     /// The connections to its database, which other tables can share.
     pub session: Arc<TableSession>,
     /// Digest of its shape when it was last described.
     last_shape: Mutex<Option<i64>>,
-}
-
-/// Returns a source that only carries settings.
-fn unopened(name: String) -> Source {
-    Source::opened_by(name, |_| Err(io::ErrorKind::Unsupported.into()))
 }
 
 fn not_followable() -> Fault {
@@ -116,10 +111,11 @@ impl FollowedTable {
             .map_err(|fault| unreadable(&name, fault))?;
 
         let shown = format!("{} ({})", name.shown, relation.name());
+        let template = Source::opened_by(shown, |_| Err(io::ErrorKind::Unsupported.into()));
         let geometry_columns = geometry_columns_of(&name, &table.options);
         Ok(Self {
             address: TableAddress::new(session.database(), &relation, geometry_columns),
-            template: table.with_settings(unopened(shown)),
+            template: table.with_settings(template),
             id_rule,
             session: Arc::clone(session),
             last_shape: Mutex::default(),
@@ -143,18 +139,5 @@ impl FollowedTable {
         };
         let detail = format!("cannot follow {}: {}", self.name(), fault.detail);
         FollowSetback::Failed(Fault::new(fault.kind, detail).caused_by(&fault))
-    }
-
-    /// Returns a source with the settings of the user's one, which checks the rows of a batch.
-    fn source(&self) -> Source {
-        Source {
-            choice: self.template.choice.clone(),
-            ignores_crs: self.template.ignores_crs,
-            declares_wgs84: self.template.declares_wgs84,
-            purpose: self.template.purpose,
-            is_file: self.template.is_file,
-            needs_all_rows: true,
-            ..unopened(self.name().to_owned())
-        }
     }
 }
