@@ -107,7 +107,7 @@ impl TopicColumns {
             runtime: Handle::current(),
             is_whole: job.deletes_missing,
             is_correction: !writer.has_name() && entry.name.is_some(),
-            is_endless: !matches!(job.input, JobInput::Sources(_) | JobInput::Nothing),
+            is_endless: job.input.is_endless(),
             forgets: job.forgets_columns,
             stored: Mutex::new((entry.columns.clone(), Some(types))),
         });

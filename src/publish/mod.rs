@@ -29,7 +29,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use geoclaim_common::{Fault, columns::ColumnChoice};
 use geoclaim_producer::{
     EventMetadata, EventOrder, EventProperties, IdRule, Problem, PublishSettings, Source,
-    publish::feed::FeedEvent, read::CrsRule,
+    publish::feed::FeedEvent,
 };
 use geoclaim_shard::{Connection, plumbing::DeleteLimit};
 use parking_lot::Mutex;
@@ -68,6 +68,13 @@ enum JobInput {
     Nothing,
     #[cfg(feature = "kafka")]
     Topic(SourceTopic),
+}
+
+impl JobInput {
+    /// Returns whether it is a feed or a topic, which may never end.
+    fn is_endless(&self) -> bool {
+        !matches!(self, Self::Sources(_) | Self::Nothing)
+    }
 }
 
 /// Sources of a job. The mutex makes the job `Sync`, which its futures need to be `Send`.
@@ -296,13 +303,6 @@ impl PublishJob {
         self
     }
 
-    /// Sets how the `crs` members in a feed are treated.
-    #[doc(hidden)]
-    pub fn crs_rule(mut self, rule: CrsRule) -> Self {
-        self.settings.crs_rule = Some(rule);
-        self
-    }
-
     /// Sets the compression of stored bodies. Default: [`Compression::Auto`].
     pub fn compression(mut self, compression: Compression) -> Self {
         self.compression = Some(compression);
@@ -320,7 +320,7 @@ impl PublishJob {
 
     /// Sets limits, timing and how features are read. Default: [`PublishSettings::default`].
     ///
-    /// The fields `id_rule`, `version_property`, `event_properties` and `crs_rule` keep the values that an earlier
+    /// The fields `id_rule`, `version_property` and `event_properties` keep the values that an earlier
     /// call has set. [`run_name`](Self::run_name) and [`compression`](Self::compression) take precedence over `run`
     /// and `zstd_level`.
     pub fn settings(mut self, settings: PublishSettings) -> Self {
@@ -334,7 +334,6 @@ impl PublishJob {
                     .time
                     .or(settings.event_properties.time),
             },
-            crs_rule: earlier.crs_rule.or(settings.crs_rule),
             ..settings
         };
         if earlier.id_rule != IdRule::default() {

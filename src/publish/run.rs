@@ -200,7 +200,7 @@ impl OpenPublish {
     ) -> Result<Self, Fault> {
         let unhandled = Arc::new(OnceLock::new());
         let first = Arc::clone(&unhandled);
-        let is_independent = matches!(kind, PublishKind::Feed(_, Some(_)));
+        let is_independent = job.is_independent;
         let publisher = publisher
             .on_problem(move |problem| match &job.on_problem {
                 Some(on_problem) => on_problem(problem),

@@ -8,7 +8,7 @@ use geoclaim_shard::{
     plumbing::{WriterEntry, WriterFile, span},
 };
 
-use super::{JobInput, PublishJob};
+use super::PublishJob;
 
 /// Writer of whole files, pipes and queries. The name of a file can change each night.
 pub(super) const FILES: &str = "files";
@@ -33,14 +33,12 @@ impl TopicWriter {
         job: &PublishJob,
         store: &Store,
     ) -> Result<(Self, WriterEntry), Fault> {
-        let default_name = match job.input {
-            JobInput::Sources(_) | JobInput::Nothing if job.deletes_missing => {
-                Some(job.table_name.as_deref().unwrap_or(FILES))
-            }
-            JobInput::Sources(_) | JobInput::Nothing => None,
-            JobInput::Feed(_) => Some(CHANGES),
-            #[cfg(feature = "kafka")]
-            JobInput::Topic(_) => Some(CHANGES),
+        let default_name = if job.input.is_endless() {
+            Some(CHANGES)
+        } else if job.deletes_missing {
+            Some(job.table_name.as_deref().unwrap_or(FILES))
+        } else {
+            None
         };
         let writer = Self {
             file: WriterFile::new(store, job.connection.topic_name()),

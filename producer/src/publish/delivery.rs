@@ -166,7 +166,7 @@ impl<'a> PublishRun<'a> {
             return;
         }
 
-        let mut unsent = held.count();
+        let mut unsent = held.count;
         if shutdown.clone().now_or_never().is_none() {
             let report = publisher.counters.report(&publisher.settings.run, 0.0);
             match judge.accepts(report, &publisher.notes).await {

@@ -32,7 +32,7 @@ use crate::put::Putter;
 pub(super) struct HeldEvents {
     file: ScratchFile,
     spool: Spool,
-    count: u64,
+    pub(super) count: u64,
     sources: Vec<Arc<str>>,
     /// Claim checks of the bodies. That of an envelope can name another compression.
     claims: VecDeque<ClaimCheck>,
@@ -47,10 +47,6 @@ impl HeldEvents {
             sources: Vec::new(),
             claims: VecDeque::new(),
         }
-    }
-
-    pub(super) fn count(&self) -> u64 {
-        self.count
     }
 
     /// Adds an event that has passed the change filter, and frees its memory.

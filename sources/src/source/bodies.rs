@@ -66,7 +66,7 @@ impl Source {
     /// [`ReadOptions::crs`] declares one. A source that cannot be opened has one problem.
     pub fn bodies(self, options: ReadOptions, notes: &InputNotes) -> SourceBodies {
         let open = Arc::clone(&self.open);
-        self.opened_with(options, notes, &mut |opening| open(opening))
+        self.opened_with(options, notes, &mut &*open)
     }
 
     /// Does the same, but lets `open` take the place of the source's own function.

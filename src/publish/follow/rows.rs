@@ -97,7 +97,9 @@ impl TableRounds {
         let mut outcomes = vec![None; batch.rows().len()];
         let mut answer = |index: usize, outcome| {
             view.records.sent += u64::from(outcome == RowOutcome::Published);
-            outcomes[index] = Some(outcome);
+            if let Some(slot) = outcomes.get_mut(index) {
+                *slot = Some(outcome);
+            }
         };
         let result = publisher
             .engine

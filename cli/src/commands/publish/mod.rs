@@ -275,7 +275,7 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
             .open(address, &args.connection.connect()?)
             .await?;
         listener = Some(opened);
-        (job.crs_rule(args.input.crs_rule()), None)
+        (job, None)
     } else if let Some(topic) = args.from.topic() {
         ignored::warn(&args, &[])?;
         let connection = args.connection.connect()?;
@@ -460,6 +460,7 @@ fn settings(args: &PublishArgs) -> Result<PublishSettings, Failure> {
     Ok(PublishSettings {
         id_rule: args.input.id_rule(),
         version_property: args.events.version_property.clone(),
+        crs_rule: Some(args.input.crs_rule()),
         form: args.events.envelope,
         inline_limit_bytes: args.events.inline_limit.bytes(),
         in_flight_bytes: args.events.memory_budget.as_u64(),

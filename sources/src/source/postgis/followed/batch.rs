@@ -46,11 +46,9 @@ pub struct KeyBatch {
     pub(super) indices: Vec<usize>,
     /// `None` if its statement has not run.
     pub(super) end: Option<BatchEnd>,
-    /// Index of the key whose row is being converted.
-    current: Option<usize>,
     since_first_row: Option<Stopwatch>,
     bodies: ScratchFile,
-    /// For each row that is read, the length of its body or its problem.
+    /// For each row that is read, the length of its body or its problem. The last one lacks if the spool has failed.
     lengths: Vec<Result<u64, ReadProblem>>,
 }
 
@@ -65,7 +63,6 @@ impl KeyBatch {
             keys,
             indices: Vec::new(),
             end: None,
-            current: None,
             since_first_row: None,
             bodies: ScratchFile::default(),
             lengths: Vec::new(),
@@ -162,8 +159,9 @@ impl RowSink for KeyBatch {
         let id = self.described.key.id_of_row(cells);
         self.since_first_row.get_or_insert_with(Stopwatch::start);
         let next = self.indices.last().map_or(0, |last| last + 1);
-        self.current = (next..self.ids.len()).find(|index| self.ids[*index] == id);
-        self.current.is_some()
+        let index = (next..self.ids.len()).find(|index| self.ids[*index] == id);
+        self.indices.extend(index);
+        index.is_some()
     }
 
     fn add(&mut self, row: Result<&[u8], ReadProblem>) -> io::Result<()> {
@@ -172,7 +170,6 @@ impl RowSink for KeyBatch {
             self.bodies.append(body)?;
         }
         self.lengths.push(row.map(|body| body.len() as u64));
-        self.indices.extend(self.current);
 
         // Failing rows do not end the batch, so that a whole series of them is noticed.
         if is_body && self.elapsed() > READING_TIME && self.indices.len() < self.keys.len() {
