@@ -81,7 +81,7 @@ impl<'a> LiveComparisons<'a> {
         let unsure = parts.context.counters.unsure();
         let unclean_run = parts.loads.lock().unclean_run.clone();
         let run = parts.run.clone();
-        let turns = parts.job.turns.clone();
+        let permits = parts.job.load_permits.clone();
 
         // After an upgrade of the brokers, only a load gives the bookmarks the new id of the topic.
         let has_new_id = state.span.id != self.start.state.span.id;
@@ -105,7 +105,7 @@ impl<'a> LiveComparisons<'a> {
                     })
                     .await
             });
-            let end = turns.take(&context.progress, checking).await;
+            let end = permits.take(&context.progress, checking).await;
             EndedComparison {
                 kind,
                 unsure,

@@ -31,6 +31,7 @@ mod open;
 mod opened;
 mod ordering;
 mod parts;
+mod permits;
 mod plan;
 mod questions;
 mod replayed;
@@ -48,7 +49,6 @@ mod start;
 mod status;
 mod steps;
 mod tables;
-mod turns;
 mod unfilled;
 mod verdict;
 mod verify;
@@ -137,7 +137,7 @@ pub struct ConsumeJob {
     tables: Option<BTreeSet<String>>,
     /// `None` unless the job serves one table of a template.
     assignment: Option<TableAssignment>,
-    turns: turns::LoadTurns,
+    load_permits: permits::LoadPermits,
 }
 
 /// What the job of a table gets from that of its template.
@@ -262,7 +262,7 @@ impl ConsumeJob {
             token: None,
             tables: None,
             assignment: None,
-            turns: turns::LoadTurns::default(),
+            load_permits: permits::LoadPermits::default(),
         }
     }
 

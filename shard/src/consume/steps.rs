@@ -122,7 +122,11 @@ impl JobParts {
             *shown_step.lock() = step;
             self.context.load(copy, kind, stop).await
         });
-        let end = self.job.turns.take(&self.context.progress, loading).await?;
+        let end = self
+            .job
+            .load_permits
+            .take(&self.context.progress, loading)
+            .await?;
         self.loads
             .lock()
             .add(kind, end.clone(), &self.context.counters);

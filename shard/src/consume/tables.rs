@@ -18,9 +18,9 @@ use super::{
     ConsumeJob, GivenSink,
     control::RunControl,
     live::LiveSelection,
+    permits::LoadPermits,
     questions::QuestionsEnd,
     status::{ConsumeStatus, Consumed, TableJobStatus, TableStatuses},
-    turns::LoadTurns,
 };
 use crate::{
     SelectionHandle,
@@ -74,7 +74,7 @@ impl TableJobs {
         example.check_group()?;
 
         job.connection = job.connection.for_tables();
-        job.turns = LoadTurns::shared();
+        job.load_permits = LoadPermits::shared();
         if job.connection.place().is_local() && !job.has_end() {
             // The publisher, which creates the directory, can come later.
             job.connection.open_store(store::open)?;

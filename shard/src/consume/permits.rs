@@ -7,32 +7,32 @@ use tokio::sync::Semaphore;
 
 use crate::StateProgress;
 
-/// Number of tables that have a turn at the same time.
-const TURNS: usize = 4;
+/// Number of tables that have a permit at the same time.
+const PERMITS: usize = 4;
 
-/// Time without progress after which a table gives up its turn. Its work goes on, but delays no other.
+/// Time without progress after which a table gives up its permit. Its work goes on, but delays no other.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The turns of a job. By default, it needs none.
+/// The permits of a job. By default, it needs none.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LoadTurns(Option<Arc<Semaphore>>);
+pub(super) struct LoadPermits(Option<Arc<Semaphore>>);
 
-impl LoadTurns {
-    /// Makes the turns that the tables of a template share.
+impl LoadPermits {
+    /// Makes the permits that the tables of a template share.
     pub(super) fn shared() -> Self {
-        Self(Some(Arc::new(Semaphore::new(TURNS))))
+        Self(Some(Arc::new(Semaphore::new(PERMITS))))
     }
 
-    /// Waits for a turn, and does the work that `progress` shows.
+    /// Waits for a permit, and does the work that `progress` shows.
     pub(super) async fn take<T>(
         &self,
         progress: &StateProgress,
         work: impl Future<Output = T>,
     ) -> T {
-        let Some(turns) = &self.0 else {
+        let Some(permits) = &self.0 else {
             return work.await;
         };
-        let turn = turns.acquire().await;
+        let permit = permits.acquire().await;
         let holding = async {
             let mark = || (progress.step(), progress.bytes_read());
             loop {
@@ -42,7 +42,7 @@ impl LoadTurns {
                     break;
                 }
             }
-            drop(turn);
+            drop(permit);
             pending::<Infallible>().await
         };
         tokio::select! {
