@@ -6,8 +6,6 @@ use std::{fmt, num::NonZeroUsize};
 #[cfg(feature = "kafka")]
 use geoclaim_common::kafka::KafkaSettings;
 use geoclaim_common::{Fault, store::Store};
-#[cfg(feature = "kafka")]
-use geoclaim_consumer::redrive::{NotSent, RedriveReport, RedriveSettings};
 use geoclaim_consumer::{areas::AreaSet, resolve::Resolver, sink::IntoSink};
 use geoclaim_datasets::plumbing as datasets;
 #[cfg(feature = "kafka")]
@@ -284,19 +282,10 @@ impl Connection {
         self.0.snapshot()
     }
 
-    /// Checks the dead letters and, if `sends` is true, sends their records to the topic again.
-    /// `settings.topic` is replaced by the topic of the connection.
-    ///
-    /// # Errors
-    /// Those of [`Redrive::run`](geoclaim_consumer::redrive::Redrive::run), which also describes `on_not_sent` and the result.
+    /// Checks the dead letters of the topic, and can send their records again.
     #[cfg(feature = "kafka")]
-    pub async fn redrive(
-        &self,
-        settings: RedriveSettings,
-        sends: bool,
-        on_not_sent: impl FnMut(&str, NotSent<'_>),
-    ) -> Result<(RedriveReport, Result<(), Fault>), Fault> {
-        self.0.redrive(settings, sends, on_not_sent).await
+    pub fn redrive(&self) -> crate::dead_letters::RedriveJob {
+        self.0.redrive()
     }
 }
 

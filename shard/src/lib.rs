@@ -183,12 +183,15 @@ pub mod common {
     }
 }
 
-/// Records that a consumer has set aside, and the settings and results of `Connection::redrive`.
+/// Records that a consumer has set aside, and the job of `Connection::redrive`.
 pub mod dead_letters {
     pub use geoclaim_consumer::{
         dead_letter::Letter,
         redrive::{LetterFilter, NotSent, RedriveReport, RedriveSettings},
     };
+
+    #[cfg(feature = "kafka")]
+    pub use crate::redrive::RedriveJob;
 }
 
 /// The record of an event in a topic, as a [`Sink`](sink::Sink) sees it before the body is fetched.

@@ -17,27 +17,61 @@ use geoclaim_consumer::{
 };
 
 use crate::{
-    Connection, StateProgress,
+    Connection, JobFuture, StateProgress,
     state::{CurrentState, outdated::outdated_among},
     topics::blocking,
 };
 
+type NotSentHandler = Box<dyn FnMut(&str, NotSent<'_>) + Send>;
+
+/// Job that checks the dead letters of a topic, and can [send](Self::send) their records again.
+///
+/// It fails if it cannot begin. A later error is the [failure](RedriveReport::failure) of its report.
+#[must_use = "a job does nothing until it is awaited"]
+pub struct RedriveJob {
+    connection: Connection,
+    settings: RedriveSettings,
+    sends: bool,
+    on_not_sent: NotSentHandler,
+}
+
 impl Connection {
-    /// Checks the dead letters and, if `sends` is true, sends their records to the topic again.
-    /// `settings.topic` is replaced by the topic of the connection.
-    ///
-    /// # Errors
-    /// Those of [`Redrive::run`], which also describes `on_not_sent` and the result.
-    pub async fn redrive(
-        &self,
-        settings: RedriveSettings,
-        sends: bool,
-        on_not_sent: impl FnMut(&str, NotSent<'_>),
-    ) -> Result<(RedriveReport, Result<(), Fault>), Fault> {
-        let kafka = self.place().kafka_to("redrive dead letters")?;
-        let resolver = self.resolver().await?;
-        let topic = self.topic_name().to_owned();
-        let dead_letters = self.dead_letter_topic_name();
+    /// Checks the dead letters of the topic, and can send their records again.
+    pub fn redrive(&self) -> RedriveJob {
+        RedriveJob {
+            connection: self.for_job(),
+            settings: RedriveSettings::default(),
+            sends: false,
+            on_not_sent: Box::new(|_, _| {}),
+        }
+    }
+}
+
+impl RedriveJob {
+    /// Sets the choice of letters, and the limits. Default: [`RedriveSettings::default`].
+    pub fn settings(mut self, settings: RedriveSettings) -> Self {
+        self.settings = settings;
+        self
+    }
+
+    /// Sends the records. By default, the job is a dry run.
+    pub fn send(mut self) -> Self {
+        self.sends = true;
+        self
+    }
+
+    /// Calls `handler` with the name of each letter that fails a check, or that a dry run would send.
+    pub fn on_not_sent(mut self, handler: impl FnMut(&str, NotSent<'_>) + Send + 'static) -> Self {
+        self.on_not_sent = Box::new(handler);
+        self
+    }
+
+    async fn run(self) -> Result<RedriveReport, Fault> {
+        let connection = &self.connection;
+        let kafka = connection.place().kafka_to("redrive dead letters")?;
+        let resolver = connection.resolver().await?;
+        let topic = connection.topic_name().to_owned();
+        let dead_letters = connection.dead_letter_topic_name();
         let facts = blocking({
             let kafka = kafka.clone();
             let topic = topic.clone();
@@ -48,14 +82,14 @@ impl Connection {
         // If the limit is unknown, the broker decides.
         let max_bytes = facts.max_message_bytes.unwrap_or(kafka.receive_bytes());
         let open_writer = |topic: &str| {
-            if sends {
+            if self.sends {
                 KafkaWriter::open(kafka, topic, max_bytes).map(|sink| Some(Arc::new(sink) as _))
             } else {
                 Ok(None)
             }
         };
 
-        let outdated = match outdated_events(self).await {
+        let outdated = match outdated_events(connection).await {
             // A redrive needs no permission to read the topic.
             Err(fault) if fault.kind != FaultKind::Unavailable => {
                 tracing::warn!(
@@ -71,18 +105,29 @@ impl Connection {
             resolver,
             sink: open_writer(&topic)?,
             receipts: open_writer(&dead_letters)?,
-            settings: RedriveSettings { topic, ..settings },
+            topic,
+            settings: self.settings,
             clock: Arc::new(SystemClock),
         };
         redrive
             .run(
                 || {
-                    self.place()
+                    connection
+                        .place()
                         .read(&dead_letters, |_| ControlFlow::Continue(true))
                 },
-                on_not_sent,
+                self.on_not_sent,
             )
             .await
+    }
+}
+
+impl IntoFuture for RedriveJob {
+    type Output = Result<RedriveReport, Fault>;
+    type IntoFuture = JobFuture<RedriveReport>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
     }
 }
 

@@ -78,19 +78,23 @@ pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
             since: args.since,
             until: args.until,
         },
-        topic: connection.topic_name().to_owned(),
         max_redrives: args.max_redrives,
         ledger_retention: args.ledger.retention(),
         again: args.again,
     };
+    let job = connection
+        .redrive()
+        .settings(settings)
+        .on_not_sent(print_letter);
+    let job = if args.send { job.send() } else { job };
 
     let progress = ProgressLine::of_work();
-    let (report, ended) = tokio::select! {
-        done = progress.during(connection.redrive(settings, args.send, print_letter), |_| ()) => done?,
+    let report = tokio::select! {
+        done = progress.during(job.into_future(), |_| ()) => done?,
         () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the redrive: interrupted; hint: run the command again to send the rest")),
     };
 
-    let failure = ended.err().map(Failure::from);
+    let failure = report.failure.clone().map(Failure::from);
     if args.report.is_json() {
         output::failures::json_with(&report, failure.as_ref())?;
     } else {

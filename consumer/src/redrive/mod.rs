@@ -42,13 +42,11 @@ use crate::{
 const IN_FLIGHT: usize = 500;
 
 /// Settings of a redrive.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct RedriveSettings {
     /// Filter for dead letters.
     pub choice: LetterFilter,
-    /// Topic that receives the records. Dead letters from other topics are not redriven.
-    pub topic: String,
-    /// Maximum number of redrives of a record.
+    /// Maximum number of redrives of a record. Default: 5.
     pub max_redrives: u32,
     /// How long the ledgers of the consumers keep an event. `None`: without limit.
     ///
@@ -59,9 +57,22 @@ pub struct RedriveSettings {
     pub again: bool,
 }
 
+impl Default for RedriveSettings {
+    fn default() -> Self {
+        Self {
+            choice: LetterFilter::default(),
+            max_redrives: 5,
+            ledger_retention: None,
+            again: false,
+        }
+    }
+}
+
 /// Redrives dead letters.
 #[derive(Debug)]
 pub struct Redrive {
+    /// Topic that receives the records. Dead letters from other topics are not redriven.
+    pub topic: String,
     /// Settings of the redrive.
     pub settings: RedriveSettings,
     /// Resolver that verifies bodies.
@@ -187,13 +198,13 @@ impl Redrive {
     /// fails a check or is part of a dry run.
     ///
     /// # Errors
-    /// Returns an error if the topic cannot be read in the first pass. Later errors are returned
-    /// beside the report.
+    /// Returns an error if the topic cannot be read in the first pass. A later error is the
+    /// [failure](RedriveReport::failure) of the report.
     pub async fn run(
         &self,
         read: impl Fn() -> mpsc::Receiver<Result<StoredRecord, Fault>>,
         mut on_not_sent: impl FnMut(&str, NotSent<'_>),
-    ) -> Result<(RedriveReport, Result<(), Fault>), Fault> {
+    ) -> Result<RedriveReport, Fault> {
         let mut latest = LetterIndex::default();
         let mut letters = read();
         while let Some(record) = letters.recv().await {
@@ -204,7 +215,8 @@ impl Redrive {
         let ended = self
             .send_all(&latest, read(), &mut report, &mut on_not_sent)
             .await;
-        Ok((report, ended))
+        report.failure = ended.err();
+        Ok(report)
     }
 
     /// Redrives each dead letter of the channel, and waits until all records and receipts are
@@ -349,11 +361,11 @@ impl Redrive {
     /// Returns the reason not to redrive a dead letter, without regard to its body.
     fn check_limits(&self, letter: &Letter, report: &mut RedriveReport) -> Option<Fault> {
         let RedriveSettings {
-            topic,
             max_redrives,
             ledger_retention,
             ..
         } = &self.settings;
+        let topic = &self.topic;
         if letter.topic != *topic {
             report.of_another_topic += 1;
             return Some(

@@ -1,8 +1,9 @@
 //! Result of a redrive.
 
+use geoclaim_common::Fault;
 use serde::Serialize;
 
-/// Result of a redrive. The fields after `fit` add up to `letters`.
+/// Result of a redrive. The counts after `fit` add up to `letters`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RedriveReport {
     /// Records in the dead-letter topic, without receipts.
@@ -35,6 +36,9 @@ pub struct RedriveReport {
     pub too_often: u64,
     /// Dead letters from another topic.
     pub of_another_topic: u64,
+    /// The error that has ended the redrive early. The counts show what it did before.
+    #[serde(skip)]
+    pub failure: Option<Fault>,
 }
 
 impl RedriveReport {

@@ -3,10 +3,7 @@
 
 use std::{fs, time::Duration};
 
-use geoclaim::{
-    Connection, Notice, ReplayFrom, Shortfall, Source,
-    dead_letters::{LetterFilter, RedriveSettings},
-};
+use geoclaim::{Connection, Notice, ReplayFrom, Shortfall, Source, dead_letters::RedriveSettings};
 use geoclaim_tests::{
     components::{Kafka, Postgres, require},
     sample::large,
@@ -105,13 +102,10 @@ async fn a_late_redrive_brings_back_no_feature_that_left_or_was_deleted() {
     consume("late").await;
 
     let settings = RedriveSettings {
-        choice: LetterFilter::default(),
-        topic: String::new(),
         max_redrives: 1,
-        ledger_retention: None,
-        again: false,
+        ..RedriveSettings::default()
     };
-    let (report, _) = data.redrive(settings, true, |_, _| {}).await.unwrap();
+    let report = data.redrive().settings(settings).send().await.unwrap();
     assert_eq!((report.sent, report.outdated), (1, 2));
     assert_eq!(consume("early").await.1, ["kept"]);
     // This sink has loaded the state.

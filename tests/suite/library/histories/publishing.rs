@@ -178,10 +178,10 @@ impl History {
         let data = self.site.data.clone();
         let (topic, letters) = (data.topic_name(), data.dead_letter_topic_name());
         let redrive = Redrive {
+            topic: topic.to_owned(),
             outdated: Default::default(),
             settings: RedriveSettings {
                 choice: LetterFilter::default(),
-                topic: topic.to_owned(),
                 max_redrives: 3,
                 ledger_retention: None,
                 again: self.random.one_in(2),
@@ -192,8 +192,8 @@ impl History {
             clock: Arc::new(SystemClock),
         };
         let read = || data.place().read(&letters, |_| ControlFlow::Continue(true));
-        let (report, ended) = redrive.run(read, |_, _| {}).await.unwrap();
-        ended.unwrap();
+        let report = redrive.run(read, |_, _| {}).await.unwrap();
+        assert_eq!(report.failure, None);
         self.tell(format!("{} are sent again", report.sent));
     }
 }
