@@ -142,6 +142,9 @@
 // Each job needs a connection, and so a place for topics.
 #![cfg(any(feature = "kafka", feature = "gpkg"))]
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 // `ARCHITECTURE.md` describes the layers of these modules.
 mod base;
 mod connection;
@@ -190,10 +193,10 @@ pub use geoclaim_shard::{
     AreaSet, BodyCache, ChangeBatch, ChangeBatches, ChangeEvent, ConsumeJob, ConsumeOrder,
     ConsumeReport, ConsumeSettings, ConsumeStatus, Consumed, ConsumedLayer, CopyGap, Fault,
     FaultKind, FeatureChange, FeatureFilter, HandlerTable, InputNote, JobFuture, LayerOwners,
-    NoteKind, Notice, Omissions, OpenConsume, PatchCounts, RegionEvent, RegionFeature, ReplayFrom,
-    RetrySettings, SelectionHandle, SendHandler, Setting, Shortfall, SinkOwner, SnapshotJob,
-    SnapshotReport, Spool, StateProgress, Timestamp, Verified, VerifiedRows, VerifyJob,
-    VerifyRowsJob, areas, common, dead_letters, envelope, lease,
+    Message, NoteKind, Notice, Omissions, OpenConsume, PatchCounts, RegionEvent, RegionFeature,
+    ReplayFrom, RetrySettings, SelectionHandle, SendHandler, Setting, Shortfall, SinkOwner,
+    SnapshotJob, SnapshotReport, Spool, StateProgress, Timestamp, ToMessage, Verified,
+    VerifiedRows, VerifyJob, VerifyRowsJob, areas, common, dead_letters, envelope, lease,
     plumbing::{GroupLag, GroupStatus, RouterStatus},
     schema, sink, store, topics,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
+    Fault, FaultKind, Message, Setting,
     retention::states,
     store::{Store, open_source},
 };
@@ -31,7 +31,7 @@ pub struct StoreStatus {
     pub stream_details: Vec<DatasetStatus>,
     /// Why each damaged dataset is not among [`Self::datasets`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub problems: Vec<String>,
+    pub problems: Vec<Message>,
 }
 
 impl StoreStatus {
@@ -83,7 +83,7 @@ impl StoreStatus {
             stream_details: Vec::new(),
             problems: damaged
                 .iter()
-                .map(|fault| fault.message().to_owned())
+                .map(|fault| fault.message.without_settings())
                 .collect(),
         })
     }
@@ -152,8 +152,9 @@ async fn not_found(connection: &Connection, store: &Store) -> Fault {
             .await
             .is_ok_and(|states| states.contains(name))
         {
-            let detail =
-                format!("cannot describe the stream {name}: no brokers are given; hint: name them");
+            let detail = message!(
+                "cannot describe the stream {name}: no brokers are given; hint: name them"
+            );
             return Fault::new(FaultKind::Missing, detail);
         }
         return no_dataset(connection.store_url(), Some(name));
@@ -165,7 +166,7 @@ async fn not_found(connection: &Connection, store: &Store) -> Fault {
         _ => "the local directory",
     };
     let detail =
-        format!("cannot find topic {name}: it does not exist at {address}; hint: check its name");
+        message!("cannot find topic {name}: it does not exist at {address}; hint: check its name");
     Fault::new(FaultKind::Missing, detail).about(Setting::Topic)
 }
 

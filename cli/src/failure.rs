@@ -3,7 +3,7 @@
 use std::{process::ExitCode, sync::OnceLock};
 
 use geoclaim::{Fault, FaultKind, Setting};
-use geoclaim_common::message::unmarked;
+use geoclaim_common::{Message, ToMessage};
 use serde::Serialize;
 
 /// Exit status if something was rejected, dead-lettered, failed or found wrong.
@@ -70,16 +70,6 @@ pub(crate) fn option(setting: Setting) -> String {
     option.to_owned()
 }
 
-/// Returns a text of the library without its marks, followed by the options for its settings.
-pub(crate) fn with_options(text: &str) -> String {
-    unmarked(&Setting::renamed(text, |setting| Some(option(setting))))
-}
-
-/// Replaces the settings of each error in a longer text by their options.
-pub(crate) fn with_all_options(text: &str) -> String {
-    Setting::all_renamed(text, |setting| Some(option(setting)))
-}
-
 /// Why a command has failed. Scripts depend on the names, which `docs/reference/reports.md` lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -126,55 +116,53 @@ pub(crate) struct Failure {
     pub(crate) cause: FailureCause,
     /// The whole text with its options, as reports and logs have it.
     pub(crate) message: String,
-    /// The text as the library writes it.
-    detail: String,
+    pub(super) detail: Message,
     /// Heading and items, if it is a list of mistakes that each have their own advice.
-    list: Option<Box<(String, Vec<String>)>>,
+    list: Option<Box<(String, Vec<Message>)>>,
 }
 
 impl Failure {
-    fn new(cause: FailureCause, detail: String) -> Self {
+    fn new(cause: FailureCause, detail: Message) -> Self {
         Self {
             cause,
-            message: with_options(&detail),
+            message: detail.sentence(),
             detail,
             list: None,
         }
     }
 
     /// Shows people these items below a heading, instead of the message.
-    pub(crate) fn listing(mut self, heading: String, items: &[String]) -> Self {
+    pub(crate) fn listing(mut self, heading: String, items: &[Message]) -> Self {
         self.list = Some(Box::new((heading, items.to_vec())));
         self
     }
 
     /// Adds further advice.
     pub(crate) fn advising(self, advice: &str) -> Self {
-        let fault = Fault::malformed(self.detail).advising(advice);
-        Self::new(self.cause, fault.detail)
+        Self::new(self.cause, message!("{}; hint: {advice}", self.detail))
     }
 
-    pub(crate) fn list(&self) -> Option<&(String, Vec<String>)> {
+    pub(crate) fn list(&self) -> Option<&(String, Vec<Message>)> {
         self.list.as_deref()
     }
 
-    /// Returns the message without its options.
-    pub(crate) fn sentence(&self) -> &str {
-        Setting::split(&self.detail).0
-    }
-
-    pub(crate) fn settings(&self) -> Vec<Setting> {
-        Setting::split(&self.detail).1
+    /// Returns whether the failure says all that a problem says, so that this needs no line.
+    pub(crate) fn quotes(&self, problem: &Message) -> bool {
+        self.message
+            .contains(&problem.without_settings().sentence())
     }
 
     /// Creates a failure of the work itself.
-    pub(crate) fn wrong(message: impl Into<String>) -> Self {
-        Self::new(FailureCause::Other, message.into())
+    pub(crate) fn wrong(message: impl ToMessage) -> Self {
+        Self::new(FailureCause::Other, message.to_message())
     }
 
     /// Creates the failure for the damage of a store, if it has any.
-    pub(crate) fn of_damage(problems: &[String]) -> Option<Self> {
-        let failure = Self::new(FailureCause::Damaged, problems.join("\n"));
+    pub(crate) fn of_damage(problems: &[Message]) -> Option<Self> {
+        let failure = Self::new(
+            FailureCause::Damaged,
+            Message::joined(problems.to_vec(), "\n"),
+        );
         match problems.len() {
             0 => None,
             1 => Some(failure),
@@ -183,30 +171,33 @@ impl Failure {
     }
 
     /// Creates the failure of an erasure that has spared some datasets.
-    pub(crate) fn of_spared(problems: &[String]) -> Self {
-        let failure = Self::new(FailureCause::Refused, problems.join("\n"));
+    pub(crate) fn of_spared(problems: &[Message]) -> Self {
+        let failure = Self::new(
+            FailureCause::Refused,
+            Message::joined(problems.to_vec(), "\n"),
+        );
         failure.listing("cannot erase all datasets".to_owned(), problems)
     }
 
     /// Creates the failure of work that a signal has stopped.
-    pub(crate) fn interrupted(message: impl Into<String>) -> Self {
-        Self::new(FailureCause::Interrupted, message.into())
+    pub(crate) fn interrupted(message: impl ToMessage) -> Self {
+        Self::new(FailureCause::Interrupted, message.to_message())
     }
 
     /// Creates a failure of the command line or of a setting.
-    pub(crate) fn misuse(message: impl Into<String>) -> Self {
-        Self::new(FailureCause::Usage, message.into())
+    pub(crate) fn misuse(message: impl ToMessage) -> Self {
+        Self::new(FailureCause::Usage, message.to_message())
     }
 
     /// Creates the failure of an action that needs a Cargo feature which this program lacks.
     #[cfg(not(all(feature = "kafka", feature = "opentelemetry", feature = "parquet")))]
     pub(crate) fn without_feature(action: &str, feature: &str) -> Self {
         if matches!(feature, "kafka" | "load-test") && !geoclaim_common::platform::HAS_KAFKA {
-            return Self::misuse(format!(
+            return Self::misuse(message!(
                 "cannot {action}: geoclaim has the feature {feature} only on Linux; hint: run it there, or use push and pull, or --local"
             ));
         }
-        let detail = format!(
+        let detail = message!(
             "cannot {action}: it is not compiled in; hint: build with the Cargo feature {feature}"
         );
         Fault::configuration(detail)
@@ -224,7 +215,7 @@ impl Failure {
 
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
-        Self::new(FailureCause::of(&fault), fault.detail)
+        Self::new(FailureCause::of(&fault), fault.message)
     }
 }
 
@@ -266,7 +257,10 @@ mod tests {
 
     #[test]
     fn data_of_the_user_is_not_rewritten() {
-        let fault = Fault::configuration("cannot open publish_deadline/x: denied; hint: check it");
+        Setting::show_names_of(|setting| Some(option(setting)));
+        let fault = Fault::configuration(message!(
+            "cannot open publish_deadline/x: denied; hint: check it"
+        ));
         assert_eq!(
             Failure::from(fault.about(Setting::Store)).message,
             "cannot open publish_deadline/x: denied; check it (--store)"

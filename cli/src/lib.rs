@@ -28,6 +28,9 @@
     allow(dead_code, unused_imports)
 )]
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 mod args;
 mod commands;
 mod failure;
@@ -41,10 +44,7 @@ use std::{ffi::OsString, io, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 
-use geoclaim_common::{
-    message::unmarked,
-    platform::{self, allocator},
-};
+use geoclaim_common::platform::{self, allocator};
 
 use args::secrets::refuse_secrets;
 use commands::Command;
@@ -112,6 +112,7 @@ pub type SetVariable<'a> = &'a (dyn Fn(&str, Option<&str>) -> io::Result<()> + S
 ///
 /// The program calls `set_variable` before it starts any thread, except on Windows.
 pub fn main(set_variable: SetVariable<'_>) -> ExitCode {
+    geoclaim::Setting::show_names_of(|setting| Some(failure::option(setting)));
     platform::with_large_stack(|| prepare_and_run(set_variable))
 }
 
@@ -145,8 +146,9 @@ fn prepare_and_run(set_variable: SetVariable<'_>) -> ExitCode {
 
 fn apply(changes: &VariableChanges, set_variable: SetVariable<'_>) -> Result<(), Failure> {
     for (name, value) in changes.iter() {
-        set_variable(name, value)
-            .map_err(|error| Failure::misuse(format!("cannot set the variable {name}: {error}")))?;
+        set_variable(name, value).map_err(|error| {
+            Failure::misuse(message!("cannot set the variable {name}: {error}"))
+        })?;
     }
     Ok(())
 }
@@ -208,17 +210,14 @@ fn exit(error: &clap::Error) -> ! {
         .split('\'')
         .map(geoclaim_common::store::without_token)
         .collect();
-    let mut text = pieces.join("'");
+    let text = pieces.join("'");
     output::failures::json_of(&Failure::misuse(mistake_in(&text)));
 
-    // clap prints the text itself, unless a token or the mark of a hint must be removed.
-    if unmarked(&text) == original {
+    // clap prints the text itself, unless a token must be removed.
+    if text == original {
         error.exit();
     }
-    if text == original && output::logging::shows_colour() {
-        text = error.render().ansi().to_string();
-    }
-    eprint!("{}", unmarked(&text));
+    eprint!("{text}");
     std::process::exit(error.exit_code())
 }
 
@@ -275,7 +274,7 @@ fn arguments(names: &clap::Command) -> Result<Vec<OsString>, Failure> {
 fn refuse_unclosed_path(typed: &[OsString]) -> Result<(), Failure> {
     let mut texts = typed.iter().filter_map(|arg| arg.to_str());
     match texts.find_map(platform::unclosed_path) {
-        Some(path) => Err(Failure::misuse(format!(
+        Some(path) => Err(Failure::misuse(message!(
             "cannot use the path {path}: the backslash at its end hides the closing quote; hint: leave that backslash out"
         ))),
         None => Ok(()),
@@ -286,7 +285,7 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::wrong(format!("cannot start the runtime: {error}")))?;
+        .map_err(|error| Failure::wrong(message!("cannot start the runtime: {error}")))?;
     let ended = runtime.block_on(cli.command.run(&cli.log));
     // A thread may still wait for standard input. Do not wait for that thread.
     runtime.shutdown_timeout(Duration::from_millis(200));

@@ -223,7 +223,7 @@ impl Verifier {
     pub fn update(&mut self, piece: &[u8]) -> Result<(), Fault> {
         self.received_bytes += piece.len() as u64;
         if self.received_bytes > self.claim.length {
-            let detail = format!(
+            let detail = message!(
                 "cannot verify {}: it is longer than the declared {} bytes",
                 self.claim.key(),
                 self.claim.length
@@ -241,7 +241,7 @@ impl Verifier {
     pub fn finish(self, bytes: Bytes) -> Result<Body, Fault> {
         let claim = self.claim;
         if bytes.len() as u64 != self.received_bytes {
-            let detail = format!(
+            let detail = message!(
                 "cannot verify {}: {} bytes were kept, but {} were received",
                 claim.key(),
                 bytes.len(),
@@ -270,7 +270,7 @@ impl Verifier {
     pub fn check(self) -> Result<(), Fault> {
         let ClaimCheck { digest, length, .. } = self.claim;
         if self.received_bytes < length {
-            let detail = format!(
+            let detail = message!(
                 "cannot verify {}: it has {} bytes, but {length} were declared",
                 self.claim.key(),
                 self.received_bytes
@@ -279,7 +279,7 @@ impl Verifier {
         }
         let actual = self.digester.finish();
         if actual != digest {
-            let detail = format!("cannot verify body: its SHA-256 is {actual}, expected {digest}");
+            let detail = message!("cannot verify body: its SHA-256 is {actual}, expected {digest}");
             return Err(Fault::new(FaultKind::Corrupt, detail));
         }
         Ok(())
@@ -310,7 +310,7 @@ mod tests {
     fn a_corrupt_body_names_the_expected_and_the_actual_digest() {
         let claim = Body::new(Bytes::from_static(b"a")).claim();
         let fault = Body::verify(Bytes::from_static(b"b"), claim).unwrap_err();
-        assert!(fault.detail.contains(&claim.digest.to_string()));
-        assert!(fault.detail.contains(&Digest::of(b"b").to_string()));
+        assert!(fault.to_string().contains(&claim.digest.to_string()));
+        assert!(fault.to_string().contains(&Digest::of(b"b").to_string()));
     }
 }

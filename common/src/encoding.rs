@@ -96,7 +96,7 @@ fn check_level(level: i32) -> io::Result<()> {
     let min_level = LEVELS.start();
     let max_level = LEVELS.end();
     let problem =
-        format!("cannot compress body: level {level} is not between {min_level} and {max_level}");
+        message!("cannot compress body: level {level} is not between {min_level} and {max_level}");
     Err(io::Error::new(io::ErrorKind::InvalidInput, problem))
 }
 

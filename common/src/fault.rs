@@ -4,17 +4,14 @@
 //! [`action_after`] turns a kind into an action. Its `match` is exhaustive, so a new kind does not
 //! compile without an action.
 //!
-//! The text of a [`Fault`] is for people. Decisions use its values: the kind, the cause, PostgreSQL's
-//! code and the settings. [`Fault::caused_by`] passes them on to a fault with more context.
+//! The [`Message`] of a [`Fault`] is for people. Decisions use its other values: the kind, the cause
+//! and PostgreSQL's code. [`Fault::caused_by`] passes them on to a fault with more context.
 
 mod retry;
 
 use std::{error::Error, io};
 
-use crate::{
-    Setting, full_disk, limits,
-    message::{MessageParts, unmarked},
-};
+use crate::{Message, Setting, ToMessage, full_disk};
 
 pub use retry::{FaultAction, RetrySettings, RetryState, action_after, pause};
 
@@ -85,12 +82,12 @@ impl FaultKind {
 
 /// Error with its kind and a text for people. The text never contains a secret or a whole body.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{detail}")]
+#[error("{message}")]
 pub struct Fault {
     /// Kind, which decides how the caller continues.
     pub kind: FaultKind,
     /// Failed action, its cause, and what to do.
-    pub detail: String,
+    pub message: Message,
     /// Boxed, because each `Result` of the libraries has room for a fault.
     facts: Box<FaultFacts>,
 }
@@ -99,7 +96,6 @@ pub struct Fault {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct FaultFacts {
     cause: Option<FaultCause>,
-    settings: Vec<Setting>,
     sql_state: Option<String>,
     /// Whether the text is only that of a database, and does not say what has failed.
     lacks_action: bool,
@@ -111,50 +107,44 @@ enum FaultCause {
     FullDisk,
     /// The store lacks a file of a release, or a body that the release refers to.
     MissingFile,
+    /// The topic belongs to another writer than this job.
+    OtherWriter,
 }
 
 impl Fault {
-    /// Creates a fault. If `detail` ends with [settings](Setting::after), it is about these.
-    pub fn new(kind: FaultKind, detail: impl Into<String>) -> Self {
-        let detail = detail.into();
-        let facts = Box::new(FaultFacts {
-            settings: Setting::split(&detail).1,
-            ..FaultFacts::default()
-        });
+    /// Creates a fault from a text or a [`Message`].
+    pub fn new(kind: FaultKind, message: impl ToMessage) -> Self {
         Self {
             kind,
-            detail,
-            facts,
+            message: message.to_message(),
+            facts: Box::default(),
         }
     }
 
     /// Creates a fault of kind [`FaultKind::Unavailable`].
-    pub fn unavailable(detail: impl Into<String>) -> Self {
-        Self::new(FaultKind::Unavailable, detail)
+    pub fn unavailable(message: impl ToMessage) -> Self {
+        Self::new(FaultKind::Unavailable, message)
     }
 
     /// Creates a fault of kind [`FaultKind::Malformed`].
-    pub fn malformed(detail: impl Into<String>) -> Self {
-        Self::new(FaultKind::Malformed, detail)
+    pub fn malformed(message: impl ToMessage) -> Self {
+        Self::new(FaultKind::Malformed, message)
     }
 
     /// Creates a fault of kind [`FaultKind::Configuration`].
-    pub fn configuration(detail: impl Into<String>) -> Self {
-        Self::new(FaultKind::Configuration, detail)
+    pub fn configuration(message: impl ToMessage) -> Self {
+        Self::new(FaultKind::Configuration, message)
     }
 
     /// Keeps what is known about the error that has led to this fault. The text stays as it is.
     ///
-    /// Another fault passes on its cause, its code and its settings. If the cause is a full disk,
+    /// Another fault passes on its cause and its code. If the cause is a full disk,
     /// [`FaultKind::Configuration`] becomes [`FaultKind::Unavailable`], because no setting is wrong.
     #[must_use]
     pub fn caused_by(mut self, error: &(dyn Error + 'static)) -> Self {
         if let Some(inner) = error_chain(error).find_map(|error| error.downcast_ref::<Self>()) {
             self.facts.cause = inner.facts.cause;
             self.facts.sql_state.clone_from(&inner.facts.sql_state);
-            for setting in &inner.facts.settings {
-                self.add_setting(*setting);
-            }
         }
         if self.is_full_disk() || error_chain(error).any(full_disk::is_error) {
             return self.of_full_disk();
@@ -166,7 +156,7 @@ impl Fault {
     #[doc(hidden)]
     #[must_use]
     pub fn with_quoted_cause(self) -> Self {
-        if self.facts.cause.is_none() && full_disk::is_cause_in(&self.detail) {
+        if self.facts.cause.is_none() && self.message.foreign_words().any(full_disk::is_cause_in) {
             return self.of_full_disk();
         }
         self
@@ -188,6 +178,20 @@ impl Fault {
         self
     }
 
+    /// Records that the topic belongs to another writer than this job.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_other_writer(mut self) -> Self {
+        self.facts.cause = Some(FaultCause::OtherWriter);
+        self
+    }
+
+    /// Returns whether the cause is [another writer](Self::of_other_writer).
+    #[doc(hidden)]
+    pub fn is_of_other_writer(&self) -> bool {
+        self.facts.cause == Some(FaultCause::OtherWriter)
+    }
+
     /// Returns the same fault with another kind.
     #[must_use]
     pub fn with_kind(self, kind: FaultKind) -> Self {
@@ -201,8 +205,8 @@ impl Fault {
 
     /// Creates the fault for an error of PostgreSQL or its client, which names no action yet.
     #[cfg(feature = "postgres")]
-    pub(crate) fn of_postgres(kind: FaultKind, detail: String, sql_state: Option<&str>) -> Self {
-        let mut fault = Self::new(kind, detail);
+    pub(crate) fn of_postgres(kind: FaultKind, message: Message, sql_state: Option<&str>) -> Self {
+        let mut fault = Self::new(kind, message);
         fault.facts.sql_state = sql_state.map(str::to_owned);
         fault.facts.lacks_action = true;
         if sql_state == Some(tokio_postgres::error::SqlState::DISK_FULL.code()) {
@@ -231,38 +235,27 @@ impl Fault {
     /// Names a setting whose change can remove the fault.
     #[must_use]
     pub fn about(mut self, setting: Setting) -> Self {
-        self.add_setting(setting);
-        self.detail = setting.after(self.detail);
+        self.message = self.message.about(setting);
         self
-    }
-
-    fn add_setting(&mut self, setting: Setting) {
-        if !self.facts.settings.contains(&setting) {
-            self.facts.settings.push(setting);
-        }
     }
 
     /// Returns the settings whose change can remove the fault.
     pub fn settings(&self) -> Vec<Setting> {
-        self.facts.settings.clone()
+        self.message.settings().to_vec()
     }
 
-    /// Returns the detail without the names of the [settings](Self::settings).
-    pub fn message(&self) -> &str {
-        Setting::split(&self.detail).0
-    }
-
-    /// Adds further advice to the detail, after `; hint: ` and before the names of the settings.
+    /// Adds a hint.
     #[must_use]
-    pub fn advising(self, advice: &str) -> Self {
-        self.adding(&format!("hint: {advice}"))
+    pub fn advising(self, advice: impl ToMessage) -> Self {
+        let message = message!("{self}; hint: {advice}");
+        Self { message, ..self }
     }
 
     /// Adds an alternative to the last hint. If there is none, the alternative becomes a hint.
     #[doc(hidden)]
     #[must_use]
     pub fn offering(self, alternative: &str) -> Self {
-        if MessageParts::of(self.message()).hints.is_empty() {
+        if self.message.hints().is_empty() {
             return self.advising(alternative);
         }
         self.adding(alternative)
@@ -271,37 +264,26 @@ impl Fault {
     /// Adds a clause that continues the cause or the last hint.
     #[doc(hidden)]
     #[must_use]
-    pub fn adding(mut self, clause: &str) -> Self {
-        let end = self.message().len();
-        self.detail.insert_str(end, &format!("; {clause}"));
-        self
+    pub fn adding(self, clause: impl ToMessage) -> Self {
+        let message = message!("{self}; {clause}");
+        Self { message, ..self }
     }
 
-    /// Returns the detail as one line for a log or a dead letter, without the marks of its hints.
-    /// Control characters are escaped, and the text is cut after about [`limits::ERROR_TEXT_BYTES`].
+    /// Returns the message as [one line](Message::one_line), for a log or a dead letter.
     pub fn one_line(&self) -> String {
-        Self::new(self.kind, unmarked(&self.detail)).marked_line()
+        self.message.one_line()
     }
+}
 
-    /// Returns [one line](Self::one_line) that keeps its marks, to be the cause of another fault.
-    #[doc(hidden)]
-    pub fn marked_line(&self) -> String {
-        let mut line = String::new();
-        let (message, settings) = Setting::split(&self.detail);
-        for character in message.chars() {
-            if line.len() >= limits::ERROR_TEXT_BYTES {
-                line.push('…');
-                break;
-            }
-            if character.is_control() {
-                line.extend(character.escape_default())
-            } else {
-                line.push(character)
-            }
-        }
-        settings
-            .into_iter()
-            .fold(line, |line, setting| setting.after(line))
+impl ToMessage for Fault {
+    fn to_message(&self) -> Message {
+        self.message.clone()
+    }
+}
+
+impl From<Fault> for Message {
+    fn from(fault: Fault) -> Self {
+        fault.message
     }
 }
 
@@ -344,14 +326,11 @@ mod tests {
     use super::*;
 
     /// Returns a fault with a further clause, in each way in which it can get one.
-    fn with_clauses(fault: &Fault) -> [Fault; 5] {
-        let mut edited = fault.clone();
-        edited.detail += ": and more";
-        let wrapper = Fault::new(fault.kind, format!("cannot pull: {fault}: and more"));
+    fn with_clauses(fault: &Fault) -> [Fault; 4] {
+        let wrapper = Fault::new(fault.kind, message!("cannot pull: {fault}: and more"));
         [
             fault.clone().adding("then: more"),
             fault.clone().advising("do: more"),
-            edited,
             wrapper.clone().caused_by(fault),
             wrapper.caused_by(&io::Error::other(fault.clone())),
         ]

@@ -2,8 +2,6 @@
 
 use std::{error::Error, io};
 
-use crate::message::blank_quoted;
-
 /// Causes in the words of Linux, macOS, musl and SQLite.
 const CAUSES: [&str; 5] = [
     "No space left on device",
@@ -31,6 +29,20 @@ pub(crate) fn is_error(error: &(dyn Error + 'static)) -> bool {
 pub(crate) fn is_cause_in(message: &str) -> bool {
     let message = blank_quoted(message);
     CAUSES.iter().any(|cause| has_last_cause(&message, cause))
+}
+
+/// Returns a text with `_` for each character between double quotes.
+fn blank_quoted(text: &str) -> String {
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let blank = |character| {
+        if character == '"' && !is_escaped {
+            is_quoted = !is_quoted;
+        }
+        is_escaped = character == '\\' && !is_escaped;
+        if is_quoted { '_' } else { character }
+    };
+    text.chars().map(blank).collect()
 }
 
 fn has_last_cause(message: &str, cause: &str) -> bool {

@@ -5,7 +5,7 @@ use std::fmt;
 use geoclaim_geometry::geojson::Flaw;
 use serde::Serialize;
 
-use crate::{Setting, message::unmarked, text::counted};
+use crate::{Message, Setting, text::counted};
 
 /// Kind of an [`InputNote`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -117,7 +117,7 @@ pub struct InputNote {
     /// How often. The kind says what is counted.
     pub count: u64,
     /// Details of the first case, such as the name of a column; empty for some kinds.
-    pub detail: String,
+    pub detail: Message,
     /// Name of its table, in a push.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<String>,
@@ -126,7 +126,7 @@ pub struct InputNote {
 impl InputNote {
     /// Returns a note with the count 0.
     #[doc(hidden)]
-    pub fn uncounted(kind: NoteKind, detail: String) -> Self {
+    pub fn uncounted(kind: NoteKind, detail: Message) -> Self {
         Self {
             kind,
             count: 0,
@@ -141,53 +141,53 @@ impl fmt::Display for InputNote {
         if let Some(table) = &self.table {
             write!(f, "in the table {table:?}: ")?;
         }
-        f.write_str(&unmarked(&self.sentence()))
+        f.write_str(&self.message().sentence())
     }
 }
 
 impl InputNote {
     /// Returns the detail, with the number of further cases.
-    fn first_case(&self) -> String {
+    fn first_case(&self) -> Message {
         let Self { count, detail, .. } = self;
         if *count == 1 {
             return detail.clone();
         }
-        // Settings are recognised only at the end of a text.
-        let (sentence, settings) = detail.split_at(Setting::split(detail).0.len());
-        format!("{sentence} (and {} more){settings}", count - 1)
+        message!("{detail} (and {} more)", count - 1)
     }
 
     /// Returns the text of the note for the user: what was found, and what can be done about it.
-    fn sentence(&self) -> String {
+    #[doc(hidden)]
+    pub fn message(&self) -> Message {
         let detail = &self.detail;
+        let quoted = detail.to_string();
         let features = counted(self.count, "feature", "features");
         let first_case = self.first_case();
 
         match self.kind {
             NoteKind::NotFinite => {
-                format!("{features} with NaN or Infinity in a property; JSON has no such numbers, so they are null")
+                message!("{features} with NaN or Infinity in a property; JSON has no such numbers, so they are null")
             }
             NoteKind::MissingOrdinate => {
-                format!("{features} with a height or a measure that is null, NaN or below -1e38; it is left out")
+                message!("{features} with a height or a measure that is null, NaN or below -1e38; it is left out")
             }
             NoteKind::BeyondPole => {
-                format!("{features} with a latitude just beyond a pole; it is rounded to the pole")
+                message!("{features} with a latitude just beyond a pole; it is rounded to the pole")
             }
             NoteKind::ListOfProperties => {
-                format!("{features} with \"properties\": []; it is read as no properties")
+                message!("{features} with \"properties\": []; it is read as no properties")
             }
             NoteKind::NoGeometry => {
-                format!("{features} without a geometry; such a feature is in no area, so no regional copy has it")
+                message!("{features} without a geometry; such a feature is in no area, so no regional copy has it")
             }
-            NoteKind::LikeDegrees => Setting::IgnoreCrs.after(format!(
+            NoteKind::LikeDegrees => Setting::IgnoreCrs.after(message!(
                 "{features} in {detail} with coordinates that look like degrees; if they are, publish again without a reference system"
             )),
             NoteKind::Measures => {
-                format!("the measures (M) of the geometries in {first_case} are left out, because GeoJSON has none")
+                message!("the measures (M) of the geometries in {first_case} are left out, because GeoJSON has none")
             }
-            NoteKind::Curves => format!("the curved edges in {first_case} are replaced by short straight ones"),
-            NoteKind::BinaryColumn => format!("binary values are published as text: {first_case}"),
-            NoteKind::RowNumbers => Setting::IdRule.after(format!(
+            NoteKind::Curves => message!("the curved edges in {first_case} are replaced by short straight ones"),
+            NoteKind::BinaryColumn => message!("binary values are published as text: {first_case}"),
+            NoteKind::RowNumbers => Setting::IdRule.after(message!(
                 "{first_case} has no column \"id\" with a different value in each row, so its features are identified by their position, and a new row changes all after it; take the id from a property"
             )),
             NoteKind::Choice
@@ -199,66 +199,66 @@ impl InputNote {
             | NoteKind::RetypedField
             | NoteKind::NulledValues
             | NoteKind::MixedTypes => first_case,
-            NoteKind::CodesAsNumbers => Setting::TextColumns.after(format!(
+            NoteKind::CodesAsNumbers => Setting::TextColumns.after(message!(
                 "{first_case}; if these are codes, name the column as one of text"
             )),
             NoteKind::OtherMembers => {
-                let note = format!("{features} with members beside the properties, such as {detail}; each reader of the store or the topic can get them, but tables and exports leave them out; move them into \"properties\" to keep them");
+                let note = message!("{features} with members beside the properties, such as {detail}; each reader of the store or the topic can get them, but tables and exports leave them out; move them into \"properties\" to keep them");
                 // Only a push has tables.
                 if self.table.is_some() {
                     Setting::Columns
-                        .after(note + ", or give a push the list of its columns to withhold them, and then erase the older releases")
+                        .after(message!("{note}, or give a push the list of its columns to withhold them, and then erase the older releases"))
                 } else {
                     note
                 }
             }
-            NoteKind::SharedFolder => Setting::DropColumns.after(format!(
+            NoteKind::SharedFolder => Setting::DropColumns.after(message!(
                 "the folder {detail} gives all features a property; if the next delivery has another value there, each feature changes, so then leave that property out"
             )),
-            NoteKind::NumbersAsText => Setting::DecimalMark.after(format!(
+            NoteKind::NumbersAsText => Setting::DecimalMark.after(message!(
                 "{first_case}, and stays text; if these are numbers, name their decimal mark"
             )),
             NoteKind::MissingValueMarks => {
-                format!("{first_case}; leave a cell empty if its value is missing")
+                message!("{first_case}; leave a cell empty if its value is missing")
             }
-            NoteKind::PrefixedIds => Setting::IdRule.after(format!(
+            NoteKind::PrefixedIds => Setting::IdRule.after(message!(
                 "the ids of {first_case}, because an earlier input has the same numbers; for ids that do not depend on the other inputs, take them from a property"
             )),
             NoteKind::UndefinedSystem => {
-                Setting::Crs.after(format!("{first_case}; if you know the system, name it"))
+                Setting::Crs.after(message!("{first_case}; if you know the system, name it"))
             }
             NoteKind::CoordinateEpoch => {
-                format!("the coordinate epoch {first_case} is left out, so copies and exports lack it; tell their users, who need it for precise transformations")
+                message!("the coordinate epoch {first_case} is left out, so copies and exports lack it; tell their users, who need it for precise transformations")
             }
             NoteKind::MendedGeometry => {
-                format!("{features} with an open ring; databases refuse that, so it is closed")
+                message!("{features} with an open ring; databases refuse that, so it is closed")
             }
             NoteKind::FieldLeftOut => {
-                format!("the field {first_case} is left out, because the service does not send its values, or does not declare it")
+                message!("the field {first_case} is left out, because the service does not send its values, or does not declare it")
             }
             NoteKind::UnfitGlobalId => {
-                format!("some rows lack or share the global id {first_case}, so by default the ids are the object ids, which a reload can renumber")
+                message!("some rows lack or share the global id {first_case}, so by default the ids are the object ids, which a reload can renumber")
             }
             NoteKind::SubtypeDomain => {
-                format!("the coded values or the range of the field {first_case} are left out, because they depend on the subtype of a row; the cells keep their codes")
+                message!("the coded values or the range of the field {first_case} are left out, because they depend on the subtype of a row; the cells keep their codes")
             }
             NoteKind::UndefinedCode => {
-                format!("geoclaim has no definition of the CRS {first_case}, so other programs may show a copy without a CRS; install GDAL, or ask for another CRS with outSR=4326 in the address")
+                message!("geoclaim has no definition of the CRS {first_case}, so other programs may show a copy without a CRS; install GDAL, or ask for another CRS with outSR=4326 in the address")
             }
             NoteKind::UndeclaredHeights => {
-                format!("the heights (Z) in {first_case} are left out, because the layer does not declare them; to keep them, use a file that its portal exports")
+                message!("the heights (Z) in {first_case} are left out, because the layer does not declare them; to keep them, use a file that its portal exports")
             }
-            NoteKind::CutCharacter if detail.is_empty() => {
-                format!("{features} with half of a character in a text, which is replaced by U+FFFD")
+            NoteKind::CutCharacter if quoted.is_empty() => {
+                message!("{features} with half of a character in a text, which is replaced by U+FFFD")
             }
             NoteKind::CutCharacter => {
-                format!("a text in {first_case} has half of a character, which is replaced by U+FFFD")
+                message!("a text in {first_case} has half of a character, which is replaced by U+FFFD")
             }
-            NoteKind::LongEdges => Setting::LongEdges.after(format!(
-                "{features} with edges over 180 degrees of longitude, such as {detail:?}, which count as inside every area at their latitudes; if they cross the antimeridian, say so"
+            NoteKind::LongEdges => Setting::LongEdges.after(message!(
+                "{features} with edges over 180 degrees of longitude, such as {quoted:?}, which count as inside every area at their latitudes; if they cross the antimeridian, say so"
             )),
-            NoteKind::RoundTheEarth => format!(
-                "{features} around a pole or around the Earth, such as {detail:?}; every region at those latitudes gets such a feature unclipped, and its row in a copy can have a wrong shape; write it in degrees, cut it at ±180, and close a ring along ±180 and the pole"
+            NoteKind::RoundTheEarth => message!(
+                "{features} around a pole or around the Earth, such as {quoted:?}; every region at those latitudes gets such a feature unclipped, and its row in a copy can have a wrong shape; write it in degrees, cut it at ±180, and close a ring along ±180 and the pole"
             ),
             NoteKind::IgnoredIdProperty => {
                 Setting::IdRule.after("the choice of the id has no effect on rows of Debezium and notifications of WIS2, which keep their own ids; for another key, set message.key.columns in the connector")
@@ -270,7 +270,7 @@ impl InputNote {
             ),
             NoteKind::IgnoredGeometryColumn => Setting::GeometryColumns
                 .after("the geometry column has no effect on records that are no rows of Debezium"),
-            NoteKind::Converter => format!("GDAL warns: {first_case}"),
+            NoteKind::Converter => message!("GDAL warns: {first_case}"),
         }
     }
 }

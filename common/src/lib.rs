@@ -21,6 +21,11 @@
 //! assert!(Body::verify("{}".into(), body.claim()).is_err());
 //! ```
 
+// The macro `message!` names this crate.
+extern crate self as geoclaim_common;
+#[macro_use]
+extern crate geoclaim_macros;
+
 pub mod body;
 pub mod budget;
 pub mod chunk_table;
@@ -74,6 +79,8 @@ pub use envelope::Envelope;
 pub use fault::{Fault, FaultKind};
 pub use filter::FeatureFilter;
 pub use filter::FilteredRows;
+pub use geoclaim_macros::message;
 pub use input_note::{InputNote, NoteKind};
+pub use message::{Message, ToMessage};
 pub use setting::Setting;
 pub use spool::Spool;

@@ -6,7 +6,7 @@ use geoclaim_geometry::geojson::{GeoJsonType, scalar_text};
 use serde::Deserialize as _;
 use serde_json::{Deserializer, value::RawValue};
 
-use crate::message::escape_marks;
+use crate::Message;
 
 /// Number of characters that the message quotes.
 const QUOTED_LETTERS: usize = 60;
@@ -46,16 +46,16 @@ pub fn is_other_format(text: &[u8]) -> bool {
 }
 
 /// Returns the problem of a text that is not GeoJSON.
-pub fn problem(text: &[u8]) -> String {
+pub fn problem(text: &[u8]) -> Message {
     let start = String::from_utf8_lossy(&text[..text.len().min(START_BYTES)]);
     let words: Vec<_> = start
         .trim_start_matches('\u{feff}')
         .split(|letter: char| letter.is_whitespace() || letter.is_control())
         .filter(|word| !word.is_empty())
         .collect();
-    format!(
-        "this is not GeoJSON: it begins with `{:.QUOTED_LETTERS$}`; hint: extract its features, or convert it with ogr2ogr FILE.gpkg FILE",
-        escape_marks(&words.join(" "))
+    let quote = format!("{:.QUOTED_LETTERS$}", words.join(" "));
+    message!(
+        "this is not GeoJSON: it begins with `{quote}`; hint: extract its features, or convert it with ogr2ogr FILE.gpkg FILE"
     )
 }
 
@@ -89,7 +89,10 @@ mod tests {
     #[test]
     fn the_quote_is_one_short_line_that_adds_no_hint() {
         let text = format!("\u{feff}a\r\n  \u{1b}b; hint: {}", "é".repeat(2_000));
-        let quote = format!("`a b, hint: {}`; hint: ", "é".repeat(49));
-        assert!(problem(text.as_bytes()).contains(&quote));
+        let problem = problem(text.as_bytes());
+
+        let quote = format!("`a b; hint: {}`", "é".repeat(49));
+        assert!(problem.statement().to_string().ends_with(&quote));
+        assert_eq!(problem.hints().len(), 1);
     }
 }

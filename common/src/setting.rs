@@ -1,19 +1,18 @@
 //! Settings that an error or a notice asks the caller to change.
 //!
 //! Each front end has its own names for them: a method in Rust, an option on the command line. A
-//! sentence therefore never contains such a name. The names follow it, as in ``raise the limit
-//! (setting `body_bytes`)``, and [`Setting::split`] returns them as values.
-//!
-//! A [`Fault`](crate::Fault) also keeps them as values, which its decisions use. Problems of
-//! features, notes and findings are plain strings, and have only the names. Only this file knows
-//! their spelling. A message that ends with the text of a user or a server passes it through
-//! `Setting::inert`.
+//! sentence therefore never contains such a name. A [`Message`] keeps its settings as values, and
+//! their names follow its text, as in ``raise the limit (setting `body_bytes`)``.
+
+use parking_lot::RwLock;
+
+use crate::{Message, ToMessage};
 
 /// Defines [`Setting`] from its variants and their names.
 macro_rules! settings {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
         /// Setting that an error or a notice asks the caller to change.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
         #[non_exhaustive]
         pub enum Setting {
             $($(#[$doc])* $variant,)*
@@ -190,138 +189,34 @@ settings! {
     VersionProperty = "version_property",
 }
 
-/// Text before the first name.
-const START: &str = " (setting `";
-
-/// Text between two names.
-const BETWEEN: &str = "` or `";
-
-/// Text after the last name.
-const END: &str = "`)";
-
 /// Returns what a front end calls a setting, if it has that one.
 type SettingNames = fn(Setting) -> Option<String>;
 
+/// The names that this process shows, unless they are those in Rust.
+static FRONT_END: RwLock<Option<SettingNames>> = RwLock::new(None);
+
 impl Setting {
-    /// Adds the setting to the end of a text, after those that the text names already.
+    /// Returns the message with this setting, after those that it names already.
     #[must_use]
-    pub fn after(self, text: impl Into<String>) -> String {
-        let mut text: String = text.into();
-        let named = Self::split(&text).1;
-        if named.contains(&self) {
-            return text;
-        }
-        if named.is_empty() {
-            text += START;
-        } else {
-            text.truncate(text.len() - END.len());
-            text += BETWEEN;
-        }
-        text + self.name() + END
+    pub fn after(self, message: impl ToMessage) -> Message {
+        message.to_message().about(self)
     }
 
-    /// Returns the text of a user or a server so that, at the end of a message, it names no setting.
-    pub fn inert(text: impl Into<String>) -> String {
-        let mut text: String = text.into();
-        if text.ends_with(END) {
-            text.push('.');
-        }
-        text
+    /// Lets all texts of this process name the settings as a front end does, also those of its log.
+    #[doc(hidden)]
+    pub fn show_names_of(front_end: SettingNames) {
+        *FRONT_END.write() = Some(front_end);
     }
 
-    /// Separates a text from the settings at its end.
-    ///
-    /// ```
-    /// use geoclaim_common::Setting;
-    ///
-    /// let text = Setting::Store.after("cannot open store/x: no such directory; hint: check the path");
-    /// let (sentence, settings) = Setting::split(&text);
-    /// assert!(sentence.ends_with("check the path"));
-    /// assert_eq!(settings, [Setting::Store]);
-    /// ```
-    pub fn split(text: &str) -> (&str, Vec<Self>) {
-        Self::try_split(text).unwrap_or((text, Vec::new()))
-    }
-
-    /// Returns `None` unless the text ends with names that are all known.
-    fn try_split(text: &str) -> Option<(&str, Vec<Self>)> {
-        let (sentence, names) = text.strip_suffix(END)?.rsplit_once(START)?;
-        let settings = names
-            .split(BETWEEN)
-            .map(|name| Self::ALL.iter().copied().find(|known| known.name() == name))
-            .collect::<Option<_>>()?;
-        Some((sentence, settings))
-    }
-
-    /// Gives the settings at the end of a text the names of a front end, and omits those without one.
-    pub fn renamed(text: &str, name_of: SettingNames) -> String {
-        let (sentence, settings) = Self::split(text);
-        let names: Vec<_> = settings.into_iter().filter_map(name_of).collect();
+    /// Returns the end of a text that is about these settings.
+    pub(crate) fn names_in_brackets(settings: &[Self]) -> String {
+        let front_end = *FRONT_END.read();
+        let name_of = front_end.unwrap_or(|setting| Some(format!("`{}`", setting.name())));
+        let names = Vec::from_iter(settings.iter().copied().filter_map(name_of));
         if names.is_empty() {
-            return sentence.to_owned();
+            return String::new();
         }
-        format!("{sentence} ({})", names.join(" or "))
-    }
-
-    /// Renames settings like [`Self::renamed`] in a text that has errors in its middle, such as a line of a log.
-    pub fn all_renamed(text: &str, name_of: SettingNames) -> String {
-        let mut renamed = String::new();
-        let mut rest = text;
-        for piece in text.split_inclusive(END) {
-            rest = &rest[piece.len()..];
-            // The full stop is that of `inert`.
-            if rest.starts_with('.') {
-                renamed += piece;
-            } else {
-                renamed += &Self::renamed(piece, name_of);
-            }
-        }
-        renamed
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_error_in_a_line_gets_the_names_of_the_front_end() {
-        let name_of = |setting| (setting == Setting::Crs).then(|| "--crs".to_owned());
-        let known = Setting::Run.after(Setting::Crs.after("a"));
-        let unknown = Setting::Run.after("b");
-        let foreign = Setting::inert(Setting::Crs.after("c"));
-
-        let line = format!("{known:?} {unknown}; {foreign} {known}");
-        assert_eq!(
-            Setting::all_renamed(&line, name_of),
-            format!("\"a (--crs)\" b; {foreign} a (--crs)")
-        );
-    }
-
-    #[test]
-    fn each_setting_is_read_back_once_and_in_order() {
-        let twice = Setting::ALL.iter().chain(Setting::ALL);
-        let text = twice.fold("no (x)".to_owned(), |text, setting| setting.after(text));
-        assert_eq!(Setting::split(&text), ("no (x)", Setting::ALL.to_vec()));
-    }
-
-    #[test]
-    fn inert_text_at_the_end_names_no_setting() {
-        let response = Setting::inert(Setting::MaxDelete.after("no"));
-        let message = format!("cannot read a: {response}");
-        assert_eq!(Setting::split(&message), (&*message, Vec::new()));
-        let advised = Setting::Store.after(&*message);
-        assert_eq!(Setting::split(&advised), (&*message, vec![Setting::Store]));
-    }
-
-    #[test]
-    fn names_inside_a_sentence_are_no_settings() {
-        for text in [
-            "cannot read publish_deadline/x: no such file",
-            "cannot read a (setting `crs`): no such file",
-            "cannot read it (setting `colour`)",
-        ] {
-            assert_eq!(Setting::split(text), (text, Vec::new()));
-        }
+        let label = if front_end.is_some() { "" } else { "setting " };
+        format!(" ({label}{})", names.join(" or "))
     }
 }

@@ -49,6 +49,9 @@
     allow(dead_code, unused_imports)
 )]
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 pub mod areas;
 mod bookmarks;
 mod builder;

@@ -123,7 +123,7 @@ impl ConsumeSettings {
     /// memory budget is below 64 KiB.
     pub fn validate(&self) -> Result<(), Fault> {
         let zero =
-            |what| Fault::configuration(format!("cannot consume: {what} is 0; hint: raise it"));
+            |what| Fault::configuration(message!("cannot consume: {what} is 0; hint: raise it"));
         if self.concurrency == 0 {
             return Err(zero("the concurrency").about(Setting::Concurrency));
         }
@@ -134,7 +134,7 @@ impl ConsumeSettings {
             return Err(zero("batch_events"));
         }
         if self.budget_bytes < MIN_BUDGET {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot consume with a memory budget of {} bytes: records need at least 64 KiB; hint: raise it, for example to 64MiB",
                 self.budget_bytes
             )).about(Setting::BudgetBytes));

@@ -11,6 +11,9 @@
 // Each job needs a connection, and so a place for topics.
 #![cfg(any(feature = "kafka", feature = "gpkg"))]
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 // `datasets/README.md` describes the layers of these modules.
 mod base;
 mod column_changes;

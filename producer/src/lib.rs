@@ -34,6 +34,9 @@
 //! # }
 //! ```
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 #[cfg(feature = "kafka")]
 pub mod audit;
 pub mod foreign;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use pyo3::prelude::*;
 use tokio::sync::oneshot;
 
-use crate::{error::with_arguments, fork::has_lost_threads, table::PythonTable};
+use crate::{fork::has_lost_threads, table::PythonTable};
 
 /// Time for which a commit waits between two checks for signals.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
@@ -135,7 +135,7 @@ impl PythonChanges {
             // Only a unique reference to a receiver may leave the GIL.
             let result = &mut result;
             match python.detach(move || result.recv_timeout(SIGNAL_INTERVAL)) {
-                Ok(Err(fault)) => return Ok(Some(with_arguments(&fault.detail))),
+                Ok(Err(fault)) => return Ok(Some(fault.message.sentence())),
                 // After a stop of the job, the batch comes again in the next run.
                 Ok(Ok(())) | Err(RecvTimeoutError::Disconnected) => return Ok(None),
                 Err(RecvTimeoutError::Timeout) => python.check_signals()?,

@@ -3,18 +3,13 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use geoclaim::{Fault, FaultKind, Setting};
-use geoclaim_common::message::unmarked;
+use geoclaim_common::ToMessage;
 use pyo3::{import_exception, prelude::*};
 
 import_exception!(geoclaim._errors, Error);
 import_exception!(geoclaim._errors, ConfigurationError);
 import_exception!(geoclaim._errors, InputError);
 import_exception!(geoclaim._errors, UnavailableError);
-
-/// Returns a text of the library, followed by the arguments for the settings that it is about.
-pub(crate) fn with_arguments(text: &str) -> String {
-    unmarked(&Setting::renamed(text, argument))
-}
 
 /// Returns how a user of Python changes a setting of the library.
 pub(crate) fn argument(setting: Setting) -> Option<String> {
@@ -73,13 +68,13 @@ pub(crate) fn argument(setting: Setting) -> Option<String> {
 }
 
 /// Returns the fault for an argument with a wrong value.
-pub(crate) fn unusable(argument: &str, cause: impl std::fmt::Display) -> Fault {
-    Fault::configuration(format!("cannot use {argument}: {cause}"))
+pub(crate) fn unusable(argument: &str, cause: impl ToMessage) -> Fault {
+    Fault::configuration(message!("cannot use {argument}: {cause}"))
 }
 
 /// Returns the exception for a fault.
 pub(crate) fn exception(fault: Fault) -> PyErr {
-    let message = with_arguments(&fault.detail);
+    let message = fault.message.sentence();
     match fault.kind {
         FaultKind::Configuration => ConfigurationError::new_err(message),
         FaultKind::Unavailable => UnavailableError::new_err(message),

@@ -44,7 +44,9 @@ pub(crate) fn write(
         .find(|field| is_union(field))
     {
         let name = field.name();
-        return Err(format!("{name:?} is a union; give it one type, or WKB for geometries").into());
+        return Err(
+            message!("{name:?} is a union; give it one type, or WKB for geometries").into(),
+        );
     }
 
     let schema = Arc::new(written_schema(&source));

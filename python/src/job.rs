@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use crate::{
-    error::{Error, guarded, with_arguments},
+    error::{Error, guarded},
     fork::{CountedJob, has_lost_threads},
     table::PythonTable,
 };
@@ -34,10 +34,7 @@ pub(crate) fn read_outcome(subject: &str, report: &geoclaim::ReadReport) -> PyRe
     for notice in geoclaim::Notice::of_losses(subject, report.losses.clone()) {
         tracing::warn!("{notice}");
     }
-    let gap = report
-        .check()
-        .err()
-        .map(|fault| with_arguments(&fault.detail));
+    let gap = report.check().err().map(|fault| fault.message.sentence());
     outcome(report, gap)
 }
 

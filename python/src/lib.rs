@@ -5,6 +5,9 @@
 //! Each call of the library is a [job](job::PythonJob) on a thread of its own. Python waits for it in short
 //! steps, and between them handles signals, passes on the log, and shows the progress.
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 mod changes;
 mod error;
 mod events;
@@ -54,6 +57,7 @@ fn set_variable(name: &str, value: Option<&str>) -> io::Result<()> {
 
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    geoclaim::Setting::show_names_of(error::argument);
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     module.add_class::<topic::PythonTopic>()?;
     module.add_class::<job::PythonJob>()?;

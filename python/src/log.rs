@@ -5,8 +5,6 @@ use std::{
     sync::Once,
 };
 
-use geoclaim::Setting;
-use geoclaim_common::message::unmarked;
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use tracing::{Event, Level, Subscriber, field::Field};
@@ -16,8 +14,6 @@ use tracing_subscriber::{
     layer::{Context, SubscriberExt as _},
     util::SubscriberInitExt as _,
 };
-
-use crate::error::argument;
 
 /// Maximum number of messages that wait. Later ones are dropped.
 const MAX_WAITING: usize = 10_000;
@@ -67,10 +63,7 @@ impl<S: Subscriber> Layer<S> for LogQueue {
 
         let mut waiting = WAITING.lock();
         if waiting.len() < MAX_WAITING {
-            waiting.push((
-                level,
-                Setting::all_renamed(&(unmarked(&message) + &fields), argument),
-            ));
+            waiting.push((level, message + &fields));
         }
     }
 }

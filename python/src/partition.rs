@@ -38,7 +38,7 @@ pub(crate) fn of_partitions(partitions: &[TablePartition]) -> PyResult<JobOutcom
 #[pyfunction]
 pub(crate) fn read_partition(text: &str, arguments: PartitionArguments) -> PyResult<PythonJob> {
     let mut partition: TablePartition = serde_json::from_str(text).map_err(|why| {
-        exception(Fault::configuration(format!(
+        exception(Fault::configuration(message!(
             "cannot read the partition: {why}; install one version of geoclaim on all machines"
         )))
     })?;

@@ -18,7 +18,7 @@ use pyo3::{prelude::*, types::PyBytes};
 use tempfile::NamedTempFile;
 
 use crate::{
-    error::{bad_row, exception, guarded, unusable, with_arguments},
+    error::{bad_row, exception, guarded, unusable},
     events::EventArguments,
     frame,
     job::{JobControl, JobOutcome, PythonJob, outcome},
@@ -157,13 +157,13 @@ fn spooled(
 ) -> Result<NamedTempFile, Fault> {
     let file = NamedTempFile::with_prefix_in("geoclaim-", &directory).map_err(|why| {
         let directory = directory.display();
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "cannot create a file in {directory}: {why}; give spool= another directory"
         ))
         .caused_by(&why)
     })?;
     frame::write(batches, file.as_file(), control)
-        .map_err(|why| Fault::malformed(format!("cannot read the table: {why}")))?;
+        .map_err(|why| Fault::malformed(message!("cannot read the table: {why}")))?;
     Ok(file)
 }
 
@@ -272,7 +272,7 @@ async fn run_tables(
         return outcome(&tables, None);
     };
     for further in failures {
-        tracing::warn!("{}", with_arguments(&further.detail));
+        tracing::warn!("{}", further.message.sentence());
     }
     Err(exception(first))
 }
@@ -330,9 +330,9 @@ fn exception_of_problem(problem: &Problem, report: &PublishReport, has_rows: boo
         (Some(_), false) => format!("{count} of {read} features: {}", problem.at()),
     };
 
-    let message = format!("cannot publish {what}: {}", problem.problem);
+    let message = message!("cannot publish {what}: {}", problem.problem);
     match problem.kind {
         ProblemKind::Failed => exception(Fault::unavailable(message)),
-        _ => bad_row(with_arguments(&message), row),
+        _ => bad_row(message.sentence(), row),
     }
 }

@@ -79,9 +79,10 @@ impl ReadingArguments {
         options.bucket.endpoint.clone_from(&self.input_endpoint);
         options.within = match self.bbox.as_deref() {
             None => None,
-            Some(&[west, south, east, north]) => {
-                Some(Bbox::new(west, south, east, north).map_err(|cause| unusable("bbox", cause))?)
-            }
+            Some(&[west, south, east, north]) => Some(
+                Bbox::new(west, south, east, north)
+                    .map_err(|cause| unusable("bbox", cause.to_string()))?,
+            ),
             Some(_) => {
                 let cause = "it has not four numbers; give west, south, east and north";
                 return Err(unusable("bbox", cause));

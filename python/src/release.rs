@@ -12,7 +12,7 @@ use pyo3::prelude::*;
 use tempfile::NamedTempFile;
 
 use crate::{
-    error::{bad_row, exception, unusable, with_arguments},
+    error::{bad_row, exception, unusable},
     job::{JobControl, JobOutcome, PythonJob, outcome},
     publish::{PublishArguments, PythonInput, parsed, settings, table_limits},
     reading::ReadingArguments,
@@ -196,7 +196,7 @@ pub(crate) fn push(
         }
         for (table, ids) in release.deleted_ids {
             let ids: Vec<serde_json::Value> = serde_json::from_str(&ids).map_err(|error| {
-                exception(Fault::malformed(format!(
+                exception(Fault::malformed(message!(
                     "cannot read the deleted ids: {error}; hint: correct them"
                 )))
             })?;
@@ -274,7 +274,7 @@ async fn run_push(job: PushJob, previews: bool, control: &JobControl) -> PyResul
     };
     control.run(work).await?.map_err(|fault| match fault.kind {
         FaultKind::Malformed | FaultKind::Rejected => {
-            bad_row(with_arguments(&fault.detail), row.get().copied().flatten())
+            bad_row(fault.message.sentence(), row.get().copied().flatten())
         }
         _ => exception(fault),
     })?

@@ -12,11 +12,12 @@ use geoclaim::{
     Spool,
 };
 use geoclaim_cli::Given as _;
+use geoclaim_common::ToMessage;
 use pyo3::prelude::*;
 
 use crate::{
     changes::PythonChanges,
-    error::{exception, with_arguments},
+    error::exception,
     events::{EventArguments, MetadataArguments},
     feed::{FeedArguments, PythonFeed},
     job::{JobControl, JobOutcome, PythonJob, outcome, read_outcome},
@@ -51,7 +52,7 @@ pub(crate) struct PythonTopic {
 }
 
 fn misuse(detail: &str) -> Fault {
-    Fault::configuration(format!("cannot connect: {detail}"))
+    Fault::configuration(message!("cannot connect: {detail}"))
 }
 
 impl TopicArguments {
@@ -511,7 +512,7 @@ async fn consume(job: ConsumeJob, until_end: bool, control: &JobControl) -> PyRe
     };
 
     let health = job.status();
-    control.show_gap(move || health.now().gap.map(|gap| with_arguments(&gap.to_string())));
+    control.show_gap(move || health.now().gap.map(|gap| gap.to_message().sentence()));
     let status = job.status();
     control.show(move || {
         if status.state().is_busy() {
@@ -540,7 +541,7 @@ fn gap_of(consumed: &Consumed) -> Option<String> {
     }
 
     let cause = if let Some(gap) = &consumed.gap {
-        with_arguments(&gap.to_string())
+        gap.to_message().sentence()
     } else if consumed.interrupted {
         "the call was stopped before the end of the topic; repeat it".to_owned()
     } else {

@@ -8,7 +8,7 @@ use std::{
 #[cfg(feature = "kafka")]
 use geoclaim_common::kafka::{KafkaProperties, KafkaSettings};
 use geoclaim_common::{
-    Fault, Setting, Spool,
+    Fault, Message, Setting, Spool,
     clock::SystemClock,
     fault::RetrySettings,
     limits,
@@ -98,13 +98,13 @@ impl Connection {
         let mut topic = variables::text("GEOCLAIM_TOPIC")?;
         let mut store = variables::address("GEOCLAIM_STORE")?;
         let local = variables::path("GEOCLAIM_LOCAL")?;
-        let refused = |why: &str| Fault::configuration(format!("cannot connect: {why}"));
+        let refused = |why: Message| Fault::configuration(message!("cannot connect: {why}"));
 
         let place = match (local, variables::text("GEOCLAIM_BROKERS")?) {
             (Some(_), Some(_)) => {
-                return Err(refused(
-                    "GEOCLAIM_LOCAL and GEOCLAIM_BROKERS are both set; hint: unset one of them",
-                ));
+                return Err(refused(message!(
+                    "GEOCLAIM_LOCAL and GEOCLAIM_BROKERS are both set; hint: unset one of them"
+                )));
             }
             (Some(directory), None) => {
                 let local = local_of_variable(&directory)?;
@@ -115,12 +115,12 @@ impl Connection {
             (None, Some(brokers)) => kafka_of_variables(&brokers)?,
             (None, None) if store.is_some() => TopicPlace::Nowhere,
             (None, None) => {
-                return Err(refused(
-                    "no brokers; hint: set GEOCLAIM_BROKERS, or GEOCLAIM_LOCAL to work without Kafka",
-                ));
+                return Err(refused(message!(
+                    "no brokers; hint: set GEOCLAIM_BROKERS, or GEOCLAIM_LOCAL to work without Kafka"
+                )));
             }
         };
-        let store = store.ok_or_else(|| refused("no store; hint: set GEOCLAIM_STORE"))?;
+        let store = store.ok_or_else(|| refused(message!("no store; hint: set GEOCLAIM_STORE")))?;
 
         Ok(Self {
             dead_letter_topic: variables::text("GEOCLAIM_DEAD_LETTER_TOPIC")?,
@@ -263,7 +263,8 @@ impl Connection {
     #[doc(hidden)]
     pub fn validate(&self) -> Result<(), Fault> {
         if self.topic.is_empty() {
-            let detail = "cannot connect: no topic; hint: set GEOCLAIM_TOPIC, or name one";
+            let detail =
+                message!("cannot connect: no topic; hint: set GEOCLAIM_TOPIC, or name one");
             return Err(Fault::configuration(detail).about(Setting::Topic));
         }
         self.place.validate()
@@ -339,7 +340,7 @@ impl Connection {
         store: &Store,
     ) -> Result<Option<&dyn ReleaseReader>, Fault> {
         if self.releases.is_none() && is_dataset(store, &self.topic).await? {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot read topic {}: `push` feeds it, and the crate geoclaim-shard does not read the releases of a \
                  dataset; hint: use the crate `geoclaim`, which has the same methods",
                 self.topic
@@ -372,8 +373,9 @@ impl Connection {
             return Ok(Arc::clone(client));
         }
         if self.store.is_empty() {
-            let detail =
-                "cannot open the store: its URL is empty; hint: name a directory or a bucket";
+            let detail = message!(
+                "cannot open the store: its URL is empty; hint: name a directory or a bucket"
+            );
             return Err(Fault::configuration(detail).about(Setting::Store));
         }
 
@@ -469,7 +471,7 @@ fn kafka_of_variables(_: &str) -> Result<TopicPlace, Fault> {
 
 #[cfg(not(all(feature = "gpkg", feature = "kafka")))]
 fn without_feature(variable: &str, feature: &str) -> Fault {
-    let detail = format!(
+    let detail = message!(
         "cannot use {variable}: it is not compiled in; hint: build with the Cargo feature {feature}"
     );
     Fault::configuration(detail).about(Setting::CargoFeatures)

@@ -64,7 +64,9 @@ impl RegionEvent {
         let world = Arc::new(AreaSet::world());
         let Some(state) = StateRow::examine_body(body.clone(), BodyCrs::Wgs84, None, &world)?
         else {
-            let detail = "cannot make an upsert: a feature without coordinates is in no area; hint: give it a geometry";
+            let detail = message!(
+                "cannot make an upsert: a feature without coordinates is in no area; hint: give it a geometry"
+            );
             return Err(Fault::malformed(detail));
         };
 

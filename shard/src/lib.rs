@@ -89,6 +89,9 @@
 // Each job needs a connection, and so a place for topics.
 #![cfg(any(feature = "kafka", feature = "gpkg"))]
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 // `ARCHITECTURE.md` describes the layers of these modules.
 mod base;
 mod connection;
@@ -152,8 +155,8 @@ pub use {
 
 // What the jobs take and return of the inner crates.
 pub use geoclaim_common::{
-    Fault, FaultKind, FeatureFilter, InputNote, NoteKind, Setting, Spool, Timestamp,
-    fault::RetrySettings, stream::ReplayFrom,
+    Fault, FaultKind, FeatureFilter, InputNote, Message, NoteKind, Setting, Spool, Timestamp,
+    ToMessage, fault::RetrySettings, stream::ReplayFrom,
 };
 pub use geoclaim_consumer::{
     ConsumeOrder, ConsumeReport, ConsumeSettings, Omissions, PatchCounts, areas::AreaSet, lease,

@@ -124,13 +124,13 @@ impl LayerOwners {
         }
 
         let ids: Vec<_> = keys.iter().map(ToString::to_string).collect();
-        let ids = Setting::inert(ids.join(", "));
+        let ids = ids.join(", ");
         let why = match (all.len(), matches.len()) {
-            (0, _) => "the layer has no owners; hint: check the sink and the layer".to_owned(),
-            (_, 0) => format!("the layer has no such owner; hint: give one of {ids}"),
-            _ => format!("several owners have this name; hint: give one of {ids}"),
+            (0, _) => message!("the layer has no owners; hint: check the sink and the layer"),
+            (_, 0) => message!("the layer has no such owner; hint: give one of {ids}"),
+            _ => message!("several owners have this name; hint: give one of {ids}"),
         };
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot remove the owner {owner:?}: {why}"
         )))
     }
@@ -143,6 +143,8 @@ fn bookkeeping(sink: &dyn Sink) -> Result<&dyn Bookkeeping, Fault> {
 }
 
 fn no_owners() -> Fault {
-    let detail = "cannot find the owners of this sink: it does not keep features; hint: use gpkg:FILE or postgres://…";
+    let detail = message!(
+        "cannot find the owners of this sink: it does not keep features; hint: use gpkg:FILE or postgres://…"
+    );
     Fault::configuration(detail).about(Setting::Sink)
 }

@@ -27,7 +27,7 @@ pub use crate::{
     feature::new::id_of,
     groups::{GroupLag, GroupStatus, RouterStatus, groups_of, running::running_groups},
     notice::{
-        gap::{COMPLETING, REFILLING},
+        gap::{COMPLETING, refilling},
         list::{NoticeHandler, NoticeList, log},
     },
     parts::{

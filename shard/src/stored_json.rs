@@ -82,7 +82,7 @@ impl<T: Serialize + DeserializeOwned> StoredJson<T> {
     ) -> Result<WritePermission, Fault> {
         let encode = |content: T| {
             serde_json::to_vec(&content).map_err(|error| {
-                Fault::configuration(format!("cannot write {}: {error}", self.key))
+                Fault::configuration(message!("cannot write {}: {error}", self.key))
             })
         };
 
@@ -120,7 +120,7 @@ impl<T: Serialize + DeserializeOwned> StoredJson<T> {
         if let Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) = outcome {
             // If the file can be read now, another member has just created it. The caller retries.
             self.read().await?.intact()?;
-            let detail = format!("cannot create {}: another member was first", self.key);
+            let detail = message!("cannot create {}: another member was first", self.key);
             return Err(Fault::unavailable(detail));
         }
         match outcome.map_err(Fault::from) {

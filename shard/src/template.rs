@@ -21,7 +21,7 @@ impl TopicTemplate {
             return Ok(None);
         };
         if after.contains(TABLE_PLACEHOLDER) {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot use the topic {topic:?}: it has {TABLE_PLACEHOLDER} twice; hint: remove one"
             )));
         }
@@ -48,7 +48,7 @@ impl TopicTemplate {
 
     /// Returns the error of a command that has found no table.
     pub fn without_tables(&self) -> Fault {
-        let detail = format!(
+        let detail = message!(
             "cannot find the topics of {self}: the store lists none of them; hint: check the template and the store"
         );
         Fault::new(FaultKind::Missing, detail).about(Setting::Topic)

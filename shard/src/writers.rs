@@ -6,7 +6,6 @@
 use geoclaim_common::{
     Fault, Setting,
     columns::ColumnChoice,
-    message::MessageParts,
     platform::shell_word,
     retention::writer_key,
     schema::DatabaseColumn,
@@ -80,7 +79,7 @@ impl WriterFile {
             JsonContent::Found(entry) => Ok(entry),
             JsonContent::Missing => Ok(WriterEntry::default()),
             JsonContent::Refused(refusal) => Err(self.without_permission(&refusal)),
-            JsonContent::Damaged => Err(Fault::configuration(format!(
+            JsonContent::Damaged => Err(Fault::configuration(message!(
                 "cannot read the writer of {}: {} is damaged; hint: delete that file, and start the writer with all its options",
                 self.topic,
                 writer_key(&self.topic)
@@ -140,7 +139,7 @@ impl WriterFile {
     /// Returns the error for a writer that may not have the topic.
     pub fn refusal(&self, name: &str, cause: &str) -> Fault {
         let topic = &self.topic;
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "cannot write to topic {topic} as {name:?}: {cause}; hint: give each source a topic of its own; \
              hint: to replace its writer, stop that, take the connection options of this job, and run geoclaim writer --topic {topic} --hand-over {}",
             shell_word(name)
@@ -154,10 +153,10 @@ impl WriterFile {
     }
 
     fn without_permission(&self, refusal: &Fault) -> Fault {
-        let detail = format!(
+        let detail = message!(
             "cannot use the file that names the writer of {}: {}; hint: allow GetObject, PutObject and ListBucket for {}",
             self.topic,
-            MessageParts::of(refusal.message()).statement,
+            refusal.message.statement(),
             writer_key(&self.topic)
         );
         Fault::configuration(detail)

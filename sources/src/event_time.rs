@@ -4,7 +4,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use geoclaim_common::Timestamp;
+use geoclaim_common::{Message, Timestamp};
 
 /// The years 1 to 9999, which envelopes and all sinks can hold, in milliseconds since 1970.
 pub(crate) const VALID_MILLIS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
@@ -45,11 +45,11 @@ fn parse_value(text: &str) -> Option<WrittenValue<'_>> {
 ///
 /// # Errors
 /// Returns an error for any other text, and for a time that is more than a day after `now`.
-pub fn read_version(text: &str, now: Timestamp) -> Result<i64, String> {
+pub fn read_version(text: &str, now: Timestamp) -> Result<i64, Message> {
     match parse_value(text) {
         Some(WrittenValue::Number(version, "")) => Ok(version),
         Some(WrittenValue::Time(time)) => check_not_ahead(time, now).map(|()| time.as_millis()),
-        _ => Err(parse_error(text, "integer of 64 bits")),
+        _ => Err(parse_error(text, "integer of 64 bits").into()),
     }
 }
 
@@ -58,7 +58,7 @@ pub fn read_version(text: &str, now: Timestamp) -> Result<i64, String> {
 ///
 /// # Errors
 /// The errors of [`read_version`] and [`read_time`].
-pub fn read_time_as_version(text: &str, now: Timestamp) -> Result<i64, String> {
+pub fn read_time_as_version(text: &str, now: Timestamp) -> Result<i64, Message> {
     check_not_ahead(read_time(text)?, now)?;
     read_version(text, now)
 }
@@ -67,7 +67,7 @@ pub fn read_time_as_version(text: &str, now: Timestamp) -> Result<i64, String> {
 ///
 /// # Errors
 /// Returns an error for a time without an offset, and for a number whose unit is unclear.
-pub fn read_time(text: &str) -> Result<Timestamp, String> {
+pub fn read_time(text: &str) -> Result<Timestamp, Message> {
     match parse_value(text) {
         Some(WrittenValue::Time(time)) => Ok(time),
         Some(WrittenValue::Number(seconds, decimals)) if SECONDS.contains(&seconds) => {
@@ -77,17 +77,14 @@ pub fn read_time(text: &str) -> Result<Timestamp, String> {
         }
         // Such digits would otherwise pass as milliseconds.
         Some(WrittenValue::Number(number, _)) if is_compact_time(&number.to_string()) => {
-            Err(format!(
+            Err(message!(
                 "{number} looks like a date and a time without an offset; hint: write it with its offset, as in 2026-08-08T10:00:00Z"
             ))
         }
         Some(WrittenValue::Number(millis, _)) if MILLIS.contains(&millis) => {
             Ok(Timestamp::from_millis(millis))
         }
-        _ => Err(parse_error(
-            text,
-            "Unix time in seconds (10 digits) or milliseconds",
-        )),
+        _ => Err(parse_error(text, "Unix time in seconds (10 digits) or milliseconds").into()),
     }
 }
 
@@ -98,19 +95,19 @@ fn is_compact_time(digits: &str) -> bool {
 }
 
 /// Checks a time that serves as a version.
-fn check_not_ahead(time: Timestamp, now: Timestamp) -> Result<(), String> {
+fn check_not_ahead(time: Timestamp, now: Timestamp) -> Result<(), Message> {
     if time.since(now) <= MAX_AHEAD {
         return Ok(());
     }
-    Err(format!(
+    Err(message!(
         "{} is more than a day ahead, and would hide all changes of the feature until then; hint: check the clocks of the source and the publisher",
         time.to_rfc3339()
     ))
 }
 
-fn parse_error(text: &str, number: &str) -> String {
+fn parse_error(text: &str, number: &str) -> Message {
     let shown = format!("{text:.40}");
-    format!(
+    message!(
         "{shown:?} is no RFC 3339 time and no {number}; hint: give such a number, or a time with an offset, such as 2026-08-08T10:00:00Z"
     )
 }
@@ -149,7 +146,7 @@ mod tests {
             "",
         ] {
             let problem = read_time(text).unwrap_err();
-            assert!(problem.contains("no Unix time"), "{problem}");
+            assert!(problem.to_string().contains("no Unix time"), "{problem}");
         }
     }
 
@@ -165,7 +162,7 @@ mod tests {
         }
         for text in ["1.5", "1.0.0", "1.0e3", "9223372036854775808", "2026-08-08"] {
             let problem = read_version(text, NOW).unwrap_err();
-            assert!(problem.contains("no integer"), "{problem}");
+            assert!(problem.to_string().contains("no integer"), "{problem}");
         }
     }
 
@@ -176,6 +173,9 @@ mod tests {
             Ok(1_786_269_600_000)
         );
         let problem = read_version("2026-08-09T10:00:00.001Z", NOW).unwrap_err();
-        assert!(problem.contains("more than a day ahead"), "{problem}");
+        assert!(
+            problem.to_string().contains("more than a day ahead"),
+            "{problem}"
+        );
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 pub use geoclaim_common::clock::new_run;
 use geoclaim_common::{
-    Clock as _, Digest, Setting, clock::SystemClock, envelope::check_id, limits,
+    Clock as _, Digest, Message, Setting, clock::SystemClock, envelope::check_id, limits,
 };
 use geoclaim_geometry::geojson::{MemberRanges, member, scalar_text};
 
@@ -75,7 +75,7 @@ impl IdRule {
         body: &[u8],
         members: &MemberRanges,
         index: u64,
-    ) -> Result<String, String> {
+    ) -> Result<String, Message> {
         match (self, self.text(body, members)) {
             (Self::Index, _) => Ok(index.to_string()),
             (Self::Content, None) => {
@@ -84,17 +84,17 @@ impl IdRule {
             }
             (_, Some(id)) => match check_id("the feature's id", &id, limits::FEATURE_ID_BYTES) {
                 Ok(()) => Ok(id),
-                Err(fault) => Err(fault.detail),
+                Err(fault) => Err(fault.message),
             },
-            (Self::Property(name), None) => Err(format!(
+            (Self::Property(name), None) => Err(message!(
                 "cannot use the property {name:?} as the id: it has no string or number"
             )),
-            (Self::Properties(names), None) => Err(format!(
+            (Self::Properties(names), None) => Err(message!(
                 "cannot use the properties {names:?} as the id: one of them has no string or number"
             )),
-            (Self::Member, None) => Err(Setting::IdRule.after(
-                "the feature has no id; hint: take the id from a property, or from the content",
-            )),
+            (Self::Member, None) => Err(Setting::IdRule.after(message!(
+                "the feature has no id; hint: take the id from a property, or from the content"
+            ))),
         }
     }
 }
@@ -216,6 +216,7 @@ mod tests {
     fn feature_id(rule: &IdRule, body: &str) -> Result<String, String> {
         let (_, members) = measure(body.as_bytes(), &MeasureOptions::default()).unwrap();
         rule.feature_id(body.as_bytes(), &members, 7)
+            .map_err(|why| why.to_string())
     }
 
     #[test]

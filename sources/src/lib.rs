@@ -6,6 +6,9 @@
 //! for a dataset, it gives batches of typed rows. The crate `geoclaim-producer` re-exports these
 //! modules, and publishes what they read.
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 pub mod event_time;
 pub mod identity;
 mod metadata;

@@ -2,7 +2,9 @@
 
 use std::ops::Range;
 
-use geoclaim_common::{Envelope, Fault, Timestamp, envelope::check_id, limits, stream::Header};
+use geoclaim_common::{
+    Envelope, Fault, Message, Timestamp, envelope::check_id, limits, stream::Header,
+};
 use geoclaim_geometry::geojson::scalar_text;
 
 use crate::{
@@ -82,7 +84,7 @@ impl EventMetadata {
             check_id("cannot use the event id: it", id, limits::EVENT_ID_BYTES)?;
         }
         match self.occurred_at.map(Timestamp::as_millis) {
-            Some(millis) if !VALID_MILLIS.contains(&millis) => Err(Fault::malformed(format!(
+            Some(millis) if !VALID_MILLIS.contains(&millis) => Err(Fault::malformed(message!(
                 "cannot use the event time: {millis} ms since 1970 is not in the years 1 to 9999; hint: check its unit"
             ))),
             _ => Ok(()),
@@ -118,9 +120,9 @@ impl EventProperties {
         mut metadata: EventMetadata,
         body: &[u8],
         properties: Option<&Range<usize>>,
-    ) -> Result<EventMetadata, String> {
-        let cannot_use = |name: &str, what: &str, cause: String| {
-            format!("cannot use the property {name:?} as the event {what}: {cause}")
+    ) -> Result<EventMetadata, Message> {
+        let cannot_use = |name: &str, what: &str, cause: Message| {
+            message!("cannot use the property {name:?} as the event {what}: {cause}")
         };
 
         if metadata.id.is_none()
@@ -150,7 +152,7 @@ impl EventProperties {
         body: &[u8],
         properties: Option<&Range<usize>>,
         now: Timestamp,
-    ) -> Result<i64, String> {
+    ) -> Result<i64, Message> {
         let text = value_of(name, body, properties).and_then(text_of)?;
         if self.time.as_deref() == Some(name) {
             return read_time_as_version(&text, now);
@@ -163,27 +165,27 @@ fn value_of<'a>(
     name: &str,
     body: &'a [u8],
     properties: Option<&Range<usize>>,
-) -> Result<&'a [u8], String> {
+) -> Result<&'a [u8], Message> {
     let range = properties.and_then(|properties| property(body, properties.clone(), name));
     match range.map(|range| &body[range]) {
-        None => {
-            Err("the feature does not have it; hint: correct the name, or add the property".into())
-        }
-        Some(b"null") => Err("it is null; hint: give it a value".into()),
+        None => Err(message!(
+            "the feature does not have it; hint: correct the name, or add the property"
+        )),
+        Some(b"null") => Err(message!("it is null; hint: give it a value")),
         Some(value) => Ok(value),
     }
 }
 
-fn text_of(json: &[u8]) -> Result<String, String> {
-    scalar_text(json).ok_or_else(|| "it is no string or number; hint: convert it to one".into())
+fn text_of(json: &[u8]) -> Result<String, Message> {
+    scalar_text(json).ok_or_else(|| message!("it is no string or number; hint: convert it to one"))
 }
 
-fn parse_id(json: &[u8]) -> Result<String, String> {
+fn parse_id(json: &[u8]) -> Result<String, Message> {
     let mut id = text_of(json)?;
     if !json.starts_with(b"\"") {
         id = number_id(id);
     }
-    check_id("it", &id, limits::EVENT_ID_BYTES).map_err(|fault| fault.detail)?;
+    check_id("it", &id, limits::EVENT_ID_BYTES).map_err(|fault| fault.message)?;
     Ok(id)
 }
 
@@ -207,7 +209,7 @@ mod tests {
             let envelope = at(millis).apply_to(Envelope::deleted("f", "e"));
             assert_eq!(Envelope::decode(&envelope.encode()).unwrap(), envelope);
             let fault = at(millis + beyond).validate().unwrap_err();
-            assert!(fault.detail.contains("years 1 to 9999"), "{fault}");
+            assert!(fault.to_string().contains("years 1 to 9999"), "{fault}");
         }
     }
 }

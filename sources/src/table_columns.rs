@@ -47,7 +47,7 @@ pub fn columns_by_table(
         let Some((table, column)) =
             split_column(name, tables).or(default.map(|table| (table, &**name)))
         else {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot choose the column {name:?}: it names none of the tables {}; hint: write TABLE.COLUMN",
                 listed(tables)
             )));
@@ -84,7 +84,7 @@ pub fn id_rules_of<'a>(
 
     specific.dedup();
     if specific.len() > 1 {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot take the ids of the table {table:?} from two sources; hint: give only one, or name all columns of the key together"
         )).about(Setting::IdColumns));
     }

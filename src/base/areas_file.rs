@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{Fault, FeatureFilter, Setting};
+use geoclaim_common::{Fault, FeatureFilter, Message, Setting, ToMessage};
 use geoclaim_consumer::areas::{
     Area, AreaForms, AreaSet, LiveAreas, parse_areas_where, watch::Reload,
 };
@@ -112,7 +112,7 @@ fn area_sources(path: &Path) -> Result<Vec<Source>, Fault> {
     let mut options = FileOptions::default();
     options.as_areas = true;
     Source::files(path, &options).map_err(|fault| {
-        Fault::new(fault.kind, with_advice_for_areas(&fault.detail)).caused_by(&fault)
+        Fault::new(fault.kind, with_advice_for_areas(&fault.message)).caused_by(&fault)
     })
 }
 
@@ -126,7 +126,7 @@ fn read_geojson(
     for source in sources {
         open(source)
             .and_then(|mut opened| opened.read_to_end(&mut text))
-            .map_err(|error| unreadable_areas(path, &with_advice_for_areas(&error.to_string())))?;
+            .map_err(|error| unreadable_areas(path, &with_advice_for_areas(&error.to_message())))?;
         if let Some(problem) = geoclaim_producer::read::first_unreadable_row(&text) {
             return Err(unreadable_areas(path, &with_advice_for_areas(&problem)));
         }
@@ -136,8 +136,8 @@ fn read_geojson(
 }
 
 /// Replaces the advice to change a setting that only a publisher has.
-fn with_advice_for_areas(problem: &str) -> String {
-    let (sentence, settings) = Setting::split(problem);
+fn with_advice_for_areas(problem: &Message) -> Message {
+    let settings = problem.settings();
     let advice = if settings.contains(&Setting::IgnoreCrs) {
         "correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE"
     } else {
@@ -146,13 +146,16 @@ fn with_advice_for_areas(problem: &str) -> String {
                 "save it as UTF-8, or convert it with iconv -f CP1252 -t UTF-8"
             }
             Some(Setting::GeometryColumns) => "keep one column wkt, or the two columns lon and lat",
-            _ => return sentence.to_owned(),
+            _ => return problem.without_settings(),
         }
     };
-    let cause = sentence
-        .rsplit_once(';')
-        .map_or(sentence, |(cause, _)| cause);
-    format!("{cause}; hint: {advice}")
+    // The last hint is the one about the setting.
+    let mut hints = problem.hints().to_vec();
+    hints.pop();
+    message!(
+        "{}; hint: {advice}",
+        problem.without_settings().with_hints(hints)
+    )
 }
 
 /// Replaces `areas` by those of [`read_areas`] whenever the file changes, and passes each result to

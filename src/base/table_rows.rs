@@ -61,7 +61,7 @@ fn read(
             worker.count()?;
             let unreadable = |problem: ReadProblem| {
                 let place = at(&name, &problem.place);
-                let detail = format!("cannot verify the rows: {place}: {}", problem.problem);
+                let detail = message!("cannot verify the rows: {place}: {}", problem.problem);
                 if problem.is_failure {
                     Fault::unavailable(detail)
                 } else {

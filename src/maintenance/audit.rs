@@ -10,7 +10,7 @@ use geoclaim_common::{
 use geoclaim_producer::audit::{Audit, AuditSettings, Finding, Status};
 use geoclaim_shard::{
     Connection,
-    plumbing::{REFILLING, Snapshots},
+    plumbing::{Snapshots, refilling},
 };
 use tokio::sync::mpsc;
 
@@ -115,7 +115,7 @@ impl OpenAudit {
 
         if !unnamed.is_empty() {
             let unnamed = unnamed.into_iter().collect::<Vec<_>>().join(", ");
-            let detail = format!(
+            let detail = message!(
                 "a sweep with these settings deletes nothing, because further topics use the store: {unnamed}; \
                  name them here and in the sweep, or let the sweep forget those that were deleted"
             );
@@ -166,12 +166,13 @@ impl OpenAudit {
         };
         let detail = if newest.complete {
             let features = newest.features();
-            format!(
+            message!(
                 "{topic}: {key} has {features} features, its parts are intact, and the topic continues it"
             )
         } else {
-            format!(
-                "{key} is incomplete: {topic} has lost records that no snapshot had; resend the whole dataset and delete missing features; {REFILLING}"
+            message!(
+                "{key} is incomplete: {topic} has lost records that no snapshot had; resend the whole dataset and delete missing features; {}",
+                refilling()
             )
         };
         let state = Finding {

@@ -4,12 +4,12 @@ use std::{collections::HashSet, time::Duration};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
-    ClaimCheck, Digest, Envelope, Fault, FaultKind, Setting, Timestamp, envelope::Content,
-    message::without_advice, store, task,
+    ClaimCheck, Digest, Envelope, Fault, FaultKind, Setting, Timestamp, envelope::Content, store,
+    task,
 };
 use geoclaim_shard::{
     Connection,
-    plumbing::{LogSpan, Manifest, PartFile, REFILLING, Snapshots, Worker, span, transfers_for},
+    plumbing::{LogSpan, Manifest, PartFile, Snapshots, Worker, refilling, span, transfers_for},
 };
 use object_store::{ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};
 use tokio::sync::mpsc;
@@ -60,7 +60,7 @@ impl KeptSnapshots {
             if files.try_next().await?.is_none() {
                 return Ok(None);
             }
-            let detail = format!(
+            let detail = message!(
                 "cannot read the snapshots in {}: there is no manifest; hint: restore it, or write a new snapshot",
                 snapshots.folder
             );
@@ -98,7 +98,7 @@ impl KeptSnapshots {
                 .iter()
                 .find(|(number, _)| !obsolete.contains(number))
         {
-            let detail = format!(
+            let detail = message!(
                 "cannot read the parts in {folder}: they have no manifest, and the newest snapshot is incomplete; hint: restore the manifest, or delete them"
             );
             return Err(Fault::new(FaultKind::Corrupt, detail));
@@ -171,7 +171,7 @@ impl KeptSnapshots {
             Err(fault) if fault.kind != FaultKind::TooLarge => return Err(fault),
             _ => "its digest is wrong",
         };
-        let detail = format!(
+        let detail = message!(
             "cannot read {key} of a snapshot: {why}; hint: restore the file, or write a new snapshot"
         );
         Err(Fault::new(FaultKind::Corrupt, detail))
@@ -193,9 +193,9 @@ impl KeptSnapshots {
         } else {
             return Ok(span);
         };
-        Err(Fault::configuration(format!(
-            "cannot continue {} with topic {topic}: {why}; hint: resend the whole dataset and delete missing features; hint: {REFILLING}",
-            self.snapshots.key(newest.number)
+        Err(Fault::configuration(message!(
+            "cannot continue {} with topic {topic}: {why}; hint: resend the whole dataset and delete missing features; hint: {}",
+            self.snapshots.key(newest.number), refilling()
         )).about(Setting::Resend))
     }
 
@@ -348,8 +348,8 @@ fn add_deletion_hint(fault: Fault, snapshots: &Snapshots, number: u64, is_replac
     if fault.kind != FaultKind::Corrupt || !is_replaced {
         return fault;
     }
-    let cause = without_advice(fault.message());
+    let cause = fault.message.statement();
     let key = snapshots.key(number);
-    let detail = format!("{cause}; hint: a newer snapshot has replaced it, so delete {key}");
+    let detail = message!("{cause}; hint: a newer snapshot has replaced it, so delete {key}");
     Fault::new(fault.kind, detail)
 }

@@ -129,9 +129,9 @@ pub(super) async fn erase_bodies(
     store: &Store,
 ) -> Result<u64, Fault> {
     let refusal = || {
-        Fault::unavailable(
-            "cannot erase bodies: topics or datasets outside the directory can use its store; hint: give them another store, and erase again",
-        )
+        Fault::unavailable(message!(
+            "cannot erase bodies: topics or datasets outside the directory can use its store; hint: give them another store, and erase again"
+        ))
     };
     if !directory.owns(connection.store_url()) {
         return Err(refusal());

@@ -115,7 +115,7 @@ impl Referrers {
 
         let topic = &own_topics(connection, kafka, store).await?[0];
         let facts = describe_topic(kafka, topic).await?.ok_or_else(|| {
-            Fault::configuration(format!("cannot forget topics: topic {topic} does not exist at {}; hint: name an existing one", kafka.brokers)).about(Setting::Topic)
+            Fault::configuration(message!("cannot forget topics: topic {topic} does not exist at {}; hint: name an existing one", kafka.brokers)).about(Setting::Topic)
         })?;
         let cluster = facts.cluster;
         let states = states(store).await?;
@@ -131,7 +131,7 @@ impl Referrers {
             let exists = is_kafka && describe_topic(kafka, name).await?.is_some();
             if is_in_this_cluster && exists {
                 return Err(
-                    Fault::configuration(format!("cannot forget topic {name}: it exists at {}, and its envelopes can refer to bodies; hint: let the sweep read it", kafka.brokers))
+                    Fault::configuration(message!("cannot forget topic {name}: it exists at {}, and its envelopes can refer to bodies; hint: let the sweep read it", kafka.brokers))
                         .about(Setting::AlsoTopics),
                 );
             }

@@ -187,7 +187,7 @@ impl ReferenceLog for StateLog {
             let rule = self.keep_rule(routers, now).await?;
             let Some(kept) = KeptSnapshots::find(&self.snapshots, rule).await? else {
                 let folder = &self.snapshots.folder;
-                return Err(Fault::unavailable(format!(
+                return Err(Fault::unavailable(message!(
                     "cannot read the snapshots in {folder}: they were deleted during the sweep; hint: run it again"
                 )));
             };

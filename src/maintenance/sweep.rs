@@ -12,9 +12,8 @@ use std::{
 
 use futures_util::FutureExt as _;
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, Message, Setting,
     clock::Stopwatch,
-    message::{FURTHER_CAUSE, without_advice},
     retention::{self, LogRetention, states},
     store::{self, Store, StoreClock},
 };
@@ -138,7 +137,7 @@ impl OpenSweep {
         let deadline = settings.timing.publish_deadline;
         let delivery = kafka.delivery_timeout()?;
         if deadline <= delivery {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot sweep with a publish deadline of {} s: publishers can take {} s to deliver a record; hint: lower \
                  message.timeout.ms for the publishers and here, or raise the deadline",
                 deadline.as_secs(),
@@ -260,7 +259,7 @@ impl OpenSweep {
                     self.sweep_under_leases(&leases, &names, shutdown.shared())
                         .await?
                 }
-                Err(fault) => Some(fault.detail),
+                Err(fault) => Some(fault.message),
             };
 
             let mut swept = status.now();
@@ -283,7 +282,7 @@ impl OpenSweep {
         leases: &DatasetLeases,
         datasets: &BTreeSet<String>,
         shutdown: impl Future<Output = ()> + Clone,
-    ) -> Result<Option<String>, Fault> {
+    ) -> Result<Option<Message>, Fault> {
         let has_begun = AtomicBool::new(false);
         let work_shutdown = shutdown.clone();
         let work = async {
@@ -305,7 +304,7 @@ impl OpenSweep {
         match ended {
             Ok(report) => Ok(report?.refused),
             // A stop, or a lease that is lost or cannot be had, belongs into the report.
-            Err(fault) => Ok(Some(fault.detail)),
+            Err(fault) => Ok(Some(fault.message)),
         }
     }
 
@@ -380,16 +379,15 @@ impl OpenSweep {
                 .is_ok_and(|now| now != self.store_topics)
         {
             report.refusal_settings.clear();
-            report.refused = Some("cannot sweep: the store has got further topics since the sweep began; hint: run it again".to_owned());
+            report.refused = Some(message!(
+                "cannot sweep: the store has got further topics since the sweep began; hint: run it again"
+            ));
         }
 
         // The refusal of the sweep and the errors of the spared datasets become one message. Each
         // further cause goes before the hints so far.
         let refusals = report.refused.take().into_iter().chain(context.spared());
-        report.refused = refusals.reduce(|joined, next| {
-            let (causes, hints) = joined.split_at(without_advice(&joined).len());
-            format!("{causes}{FURTHER_CAUSE}{next}{hints}")
-        });
+        report.refused = refusals.reduce(|joined, next| message!("{joined}; also: {next}"));
         Ok(report)
     }
 
@@ -423,5 +421,7 @@ impl OpenSweep {
 }
 
 fn stopped() -> Fault {
-    Fault::unavailable("the sweep was stopped; hint: run it again to continue")
+    Fault::unavailable(message!(
+        "the sweep was stopped; hint: run it again to continue"
+    ))
 }

@@ -98,12 +98,16 @@ impl PublishJob {
         let timeout = self.event_timeout.unwrap_or(Self::EVENT_TIMEOUT);
         let problem = match (self.is_independent, &self.input) {
             (false, _) if self.event_timeout.is_none() => return Ok(None),
-            (false, _) => "only an independent feed has one; hint: make the feed independent",
+            (false, _) => {
+                message!("only an independent feed has one; hint: make the feed independent")
+            }
             (true, JobInput::Feed(_)) if !timeout.is_zero() => return Ok(Some(timeout)),
-            (true, JobInput::Feed(_)) => "with 0, none could succeed; hint: give a longer one",
-            (true, _) => "the job is no feed; hint: send the events through a feed",
+            (true, JobInput::Feed(_)) => {
+                message!("with 0, none could succeed; hint: give a longer one")
+            }
+            (true, _) => message!("the job is no feed; hint: send the events through a feed"),
         };
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot give each event a timeout of its own: {problem}"
         )))
     }
@@ -233,7 +237,7 @@ impl FeedReceipt {
 }
 
 fn ended(action: &str) -> Fault {
-    let detail = format!(
+    let detail = message!(
         "cannot {action} the event: the job of the feed has ended, and its result says why; hint: start a new feed"
     );
     Fault::new(FaultKind::Fenced, detail)

@@ -63,7 +63,7 @@ impl PublishKind {
                 owner,
                 "the topic has no complete state that shows which are new",
             );
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot publish the input: {why}"
             )));
         }

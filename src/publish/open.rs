@@ -117,7 +117,7 @@ impl PublishJob {
     pub(super) fn check(&self) -> Result<(), Fault> {
         self.connection.validate()?;
         if let Some(template) = self.connection.template()? {
-            let detail = format!(
+            let detail = message!(
                 "cannot publish to {template}: it is a template, and no tables are named; hint: name them, or the topic of one table"
             );
             return Err(Fault::configuration(detail)
@@ -130,7 +130,7 @@ impl PublishJob {
         for (id, metadata) in &self.deleted {
             metadata
                 .validate()
-                .map_err(|fault| Fault::configuration(fault.detail))?;
+                .map_err(|fault| Fault::configuration(fault.message))?;
             check_id(
                 "the id of a feature to delete",
                 id,
@@ -141,14 +141,14 @@ impl PublishJob {
 
         match &self.input {
             JobInput::Feed(_) if self.deletes_missing => {
-                Err(Fault::configuration("cannot delete missing features in a feed: it has only changes; hint: delete each feature through the sender")
+                Err(Fault::configuration(message!("cannot delete missing features in a feed: it has only changes; hint: delete each feature through the sender"))
                     .about(Setting::DeleteMissing))
             }
             JobInput::Feed(_) if self.is_dry_run => {
-                Err(Fault::configuration("cannot make a dry run of a feed: no event would become durable; hint: publish the features as a source"))
+                Err(Fault::configuration(message!("cannot make a dry run of a feed: no event would become durable; hint: publish the features as a source")))
             }
             JobInput::Nothing if self.deletes_missing && self.connection.table().is_none() => {
-                Err(Fault::configuration("cannot delete missing features without input: they are those that the input does not have; hint: name the input")
+                Err(Fault::configuration(message!("cannot delete missing features without input: they are those that the input does not have; hint: name the input"))
                     .about(Setting::DeleteMissing))
             }
             #[cfg(feature = "kafka")]

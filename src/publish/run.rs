@@ -206,7 +206,7 @@ impl OpenPublish {
                 Some(on_problem) => on_problem(problem),
                 None => {
                     // A feed may never end, so its problems cannot wait for the result.
-                    tracing::warn!("{}", Fault::malformed(problem.to_string()).one_line());
+                    tracing::warn!("{}", problem.to_message().one_line());
                     if !is_independent {
                         first.get_or_init(|| problem.clone());
                     }
@@ -445,12 +445,12 @@ fn not_published(report: &PublishReport, first: &Problem) -> Fault {
     };
     // A source that cannot be opened has no location.
     if first.place == Default::default() {
-        let detail = format!("cannot publish {}: {}", first.source, first.problem);
+        let detail = message!("cannot publish {}: {}", first.source, first.problem);
         return Fault::new(kind, detail);
     }
     let count = report.rejected + report.failed;
     let read = report.read;
-    let detail = format!("cannot publish {count} of {read} features: {first}");
+    let detail = message!("cannot publish {count} of {read} features: {first}");
     Fault::new(kind, detail)
 }
 

@@ -1,7 +1,7 @@
 //! A Kafka topic of another system as the input of a publisher.
 
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, Message, Setting,
     kafka::{DEFAULT_MESSAGE_BYTES, KafkaTopic, TransactionalWriter, readable_partitions},
 };
 use geoclaim_producer::{
@@ -140,40 +140,54 @@ impl SourceTopic {
     /// Checks that the settings of a job fit a source topic.
     pub(super) fn check(&self, job: &PublishJob) -> Result<(), Fault> {
         job.connection.place().kafka_to(ACTION)?;
-        let cannot = |why: &str| {
-            Fault::configuration(format!("cannot publish from topic {}{why}", self.name))
+        let cannot = |why: Message| {
+            Fault::configuration(message!("cannot publish from topic {}{why}", self.name))
         };
         if self.name == job.connection.topic_name() {
-            return Err(cannot(" to itself; hint: choose another target").about(Setting::Topic));
+            return Err(
+                cannot(message!(" to itself; hint: choose another target")).about(Setting::Topic)
+            );
         }
 
         if let [x, y, others @ ..] = &self.geometry_columns[..]
             && (x == y || !others.is_empty())
         {
-            let why = ": a geometry has one column, or two; hint: name that with WKT, or longitude and latitude";
+            let why = message!(
+                ": a geometry has one column, or two; hint: name that with WKT, or longitude and latitude"
+            );
             return Err(cannot(why).about(Setting::GeometryColumns));
         }
 
         let id_rule = &job.settings.id_rule;
         if *id_rule == IdRule::Index {
-            let why = " with the index as the id: the first feature of each record would have the id 0; hint: take the id from a property, or from the content";
+            let why = message!(
+                " with the index as the id: the first feature of each record would have the id 0; hint: take the id from a property, or from the content"
+            );
             return Err(cannot(why).about(Setting::IdRule));
         }
         if let IdRule::Properties(_) = id_rule {
-            let why = " with several id columns: a tombstone has only the key of its record; hint: take the id from that key, or from one property";
+            let why = message!(
+                " with several id columns: a tombstone has only the key of its record; hint: take the id from that key, or from one property"
+            );
             return Err(cannot(why).about(Setting::IdRule));
         }
 
         if job.order != EventOrder::Input {
-            let why = " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; hint: keep the order of the input";
+            let why = message!(
+                " in the order of each feature: an envelope is committed with the offset of its record, so it cannot pass another one; hint: keep the order of the input"
+            );
             return Err(cannot(why));
         }
         if job.is_dry_run {
-            let why = " as a dry run: a topic is a feed, which is not compared with the state; hint: publish files instead";
+            let why = message!(
+                " as a dry run: a topic is a feed, which is not compared with the state; hint: publish files instead"
+            );
             return Err(cannot(why));
         }
         if job.deletes_missing {
-            let why = " and delete missing features: a topic has only changes; hint: publish files instead";
+            let why = message!(
+                " and delete missing features: a topic has only changes; hint: publish files instead"
+            );
             return Err(cannot(why).about(Setting::DeleteMissing));
         }
         Ok(())

@@ -79,7 +79,7 @@ impl OpenTopic {
         let properties = writer.topic();
         let store = connection.writable_store().await?;
         if is_dataset(&store, topic).await? {
-            let detail = format!(
+            let detail = message!(
                 "cannot publish to {topic}: it is a dataset, which only push changes; hint: push the whole table, or choose another topic"
             );
             return Err(Fault::configuration(detail).about(Setting::Topic));
@@ -97,7 +97,7 @@ impl OpenTopic {
             state = state.begin().await?;
         }
         if may_keep_state && job.deletes_missing && state.is_lost() {
-            let detail = format!("cannot delete missing features: {}", CopyGap::LostSnapshots);
+            let detail = message!("cannot delete missing features: {}", CopyGap::LostSnapshots);
             return Err(Fault::new(FaultKind::Missing, detail).about(Setting::Store));
         }
         // A whole input enters its name when it is accepted.

@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, Setting, message::NOTHING_SENT};
+use geoclaim_common::{Fault, Setting, ToMessage};
 use geoclaim_producer::{
     EventMetadata, PublishReport,
     history::{forget_deleted, read_feature_list, write_feature_list},
@@ -68,13 +68,13 @@ impl WholeInput {
         notes: &InputNotes,
     ) -> Result<Option<Fault>, Fault> {
         let refused = |cause: &str, hint: &str| {
-            Fault::malformed(format!(
-                "cannot publish the input: {cause}; {NOTHING_SENT}; hint: {hint}"
-            ))
+            Fault::malformed(
+                message!("cannot publish the input: {cause}; hint: {hint}").with_nothing_sent(),
+            )
         };
         if let Some(problem) = self.columns.ledger.refusal() {
-            let problem = problem.replacen("; hint: ", &format!("; {NOTHING_SENT}; hint: "), 1);
-            return Ok(Some(Fault::malformed(format!("cannot publish {problem}"))));
+            let refusal = message!("cannot publish {problem}").with_nothing_sent();
+            return Ok(Some(Fault::malformed(refusal)));
         }
 
         let (lost_geometries, ambiguous_id) = self.filter.doubts().await;
@@ -229,15 +229,17 @@ impl InputJudge for WholeInput {
 /// Checks that a run has published a whole dataset, so that all other features are missing.
 fn check_whole(report: &PublishReport, missing_pages: Option<String>) -> Result<(), Fault> {
     if report.interrupted {
-        return Err(cannot_delete("the run was stopped; hint: publish again"));
+        return Err(cannot_delete(message!(
+            "the run was stopped; hint: publish again"
+        )));
     }
     if report.is_incomplete() {
-        return Err(cannot_delete(
-            "not all features were published; hint: correct the errors, then publish again",
-        ));
+        return Err(cannot_delete(message!(
+            "not all features were published; hint: correct the errors, then publish again"
+        )));
     }
     if let Some(cause) = missing_pages {
-        return Err(cannot_delete(&format!(
+        return Err(cannot_delete(message!(
             "{cause}; hint: name all pages in one command"
         )));
     }
@@ -245,12 +247,14 @@ fn check_whole(report: &PublishReport, missing_pages: Option<String>) -> Result<
 }
 
 fn without_features() -> Fault {
-    let why = "the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete";
+    let why = message!(
+        "the input has no features; hint: if that can be right, set a limit such as 100%, or name the ids to delete"
+    );
     cannot_delete(why)
         .about(Setting::MaxDelete)
         .about(Setting::Delete)
 }
 
-fn cannot_delete(why: &str) -> Fault {
-    Fault::malformed(format!("cannot delete missing features: {why}"))
+fn cannot_delete(why: impl ToMessage) -> Fault {
+    Fault::malformed(message!("cannot delete missing features: {why}"))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use geoclaim_common::{Fault, Setting, store::Store};
+use geoclaim_common::{Fault, Message, Setting, store::Store};
 use geoclaim_shard::{
     Connection,
     plumbing::{WriterEntry, WriterFile, span},
@@ -96,6 +96,7 @@ impl TopicWriter {
                 refusal
                     .advising("if both are one source, give this job the other name")
                     .about(Setting::Writer)
+                    .of_other_writer()
             })?;
         }
         Ok(entry)
@@ -103,8 +104,8 @@ impl TopicWriter {
 }
 
 /// Returns the error of an input that may add no feature. `cause` says why it could be adding one.
-pub(super) fn not_the_writer(owner: &str, cause: &str) -> String {
-    Setting::Writer.after(format!(
+pub(super) fn not_the_writer(owner: &str, cause: &str) -> Message {
+    Setting::Writer.after(message!(
         "only the writer {owner:?} may add features to this topic, and {cause}; hint: publish new features to \
          another topic, or give this job that name if both are one source"
     ))
@@ -112,7 +113,9 @@ pub(super) fn not_the_writer(owner: &str, cause: &str) -> String {
 
 pub(super) fn check_name(name: &str) -> Result<(), Fault> {
     if name.trim().is_empty() {
-        let detail = "cannot use the name of the writer: it is empty; hint: give a name such as files or public.zones";
+        let detail = message!(
+            "cannot use the name of the writer: it is empty; hint: give a name such as files or public.zones"
+        );
         return Err(Fault::configuration(detail));
     }
     Ok(())
@@ -153,7 +156,7 @@ pub(crate) async fn confirm_deletions(connection: Connection) -> Result<WriterEn
         file.update(|entry| entry.confirmed = entry.held.as_ref().map(|held| held.digest.clone()));
     let entry = confirming.await?;
     if entry.held.is_none() {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot confirm deletions in topic {}: none are waiting; hint: delete the rows first, and wait until the follower reports them",
             connection.topic_name()
         )));

@@ -108,9 +108,9 @@ impl RowFile {
         self.0.read(stored.offset, &mut bytes).map_err(unusable)?;
         let decoded = StreamDecoder::new().decode(&mut Buffer::from(bytes));
         let batch = decoded.ok().flatten().ok_or_else(|| {
-            Fault::unavailable(
-                "cannot read a temporary file: it is damaged; hint: check the disk of TMPDIR",
-            )
+            Fault::unavailable(message!(
+                "cannot read a temporary file: it is damaged; hint: check the disk of TMPDIR"
+            ))
         })?;
 
         // Restore the types of the all-null arrays, which were stored without one.

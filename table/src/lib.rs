@@ -15,6 +15,9 @@
 
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 mod builder;
 mod cast;
 mod cursor;

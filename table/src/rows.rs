@@ -99,7 +99,7 @@ pub struct Rows {
 
 /// Returns the fault for an error of Arrow. Only a batch of 2 GiB should cause one.
 pub(super) fn failed(error: ArrowError) -> Fault {
-    Fault::malformed(format!("cannot arrange the rows: {error}"))
+    Fault::malformed(message!("cannot arrange the rows: {error}"))
 }
 
 impl FilteredRows for Rows {

@@ -51,7 +51,11 @@ fn crates_depend_only_on_lower_layers() {
     };
     let base = ["geoclaim-common", "geoclaim-geometry"];
     assert_eq!(ours("geoclaim-geometry"), [] as [&str; 0]);
-    assert_eq!(ours("geoclaim-common"), ["geoclaim-geometry"]);
+    assert_eq!(ours("geoclaim-macros"), [] as [&str; 0]);
+    assert_eq!(
+        ours("geoclaim-common"),
+        ["geoclaim-geometry", "geoclaim-macros"]
+    );
     assert_eq!(ours("geoclaim-table"), base);
     assert_eq!(ours("geoclaim-consumer"), base);
     let beyond_base = |name: &str| {

@@ -3,10 +3,12 @@
 use super::architecture::sources;
 
 /// Ways to reach the text of an error.
-const TEXTS: [&str; 6] = [
+const TEXTS: [&str; 8] = [
     ".detail",
     ".problem",
     ".message()",
+    ".sentence()",
+    "message.to_string()",
     ".one_line()",
     "fault.to_string()",
     "notice.to_string()",
@@ -42,20 +44,9 @@ fn searches_error_text(code: &str) -> bool {
 #[test]
 fn few_files_search_the_text_of_an_error() {
     let allowed = [
-        // Rewords a message.
-        "cli/src/args/areas.rs",
-        // Rewords a message of the server.
+        // Read the words of the server, or put them on one line.
         "common/src/postgres/fault.rs",
-        // Rewords a message, and reads one of the server.
         "common/src/postgres/refusal.rs",
-        // Rewords a message.
-        "datasets/src/base/selection/tables.rs",
-        // Rewords a hint.
-        "geometry/src/geojson/problems.rs",
-        // Rewords a hint, whose text it takes from the function that writes it.
-        "producer/src/publish/from_topic/batch.rs",
-        // Rewords a message.
-        "shard/src/base/area_reader.rs",
         // Asks whether two attempts have found the same problem.
         "sources/src/read/accept.rs",
     ];

@@ -16,12 +16,12 @@ use geoclaim_geometry::{Bbox, extent::measure};
 /// Returns an error if the box crosses the antimeridian.
 pub fn regions(area: &Bbox, count: u16) -> Result<Vec<Bbox>, Fault> {
     let cannot = |why: &dyn std::fmt::Display| {
-        Fault::configuration(format!("cannot cut {area} into regions: {why}"))
+        Fault::configuration(message!("cannot cut {area} into regions: {why}"))
     };
     if area.crosses_antimeridian() {
-        return Err(cannot(
-            &"it crosses the antimeridian; hint: give another box",
-        ));
+        return Err(cannot(&message!(
+            "it crosses the antimeridian; hint: give another box"
+        )));
     }
 
     let rows = count.isqrt();

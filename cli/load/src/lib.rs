@@ -14,6 +14,9 @@
 //! The consumers are separate processes, with the usual options. The test only reads their ledger.
 //! Of groups without a ledger, it follows the committed offsets.
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 mod ahead;
 mod check;
 mod deletions;

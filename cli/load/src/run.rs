@@ -234,9 +234,9 @@ impl LoadPublisher {
             .rate
             .is_some_and(|rate| !rate.is_finite() || rate <= 0.0)
         {
-            return Err(Fault::configuration(
-                "cannot start the load test: the rate is not above 0; hint: raise it",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot start the load test: the rate is not above 0; hint: raise it"
+            )));
         }
 
         Ok(Self {

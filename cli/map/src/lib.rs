@@ -9,6 +9,9 @@
 //! All pages share a script and a style sheet. Their sources are in `web`, and `npm run build`
 //! writes them to `built`.
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 pub mod diff;
 mod dots;
 mod excerpt;

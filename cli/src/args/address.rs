@@ -236,7 +236,7 @@ fn store_and_dataset(command: &str, text: &str) -> Result<(String, Option<String
 }
 
 fn contradiction(option: &str) -> Failure {
-    Failure::misuse(format!(
+    Failure::misuse(message!(
         "cannot use both the URL of a dataset and {option}: the URL names its own store and dataset; hint: leave out one of them"
     ))
 }

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use clap::Args;
 use geoclaim::{AreaSet, FeatureFilter, PullJob, areas::Area};
+use geoclaim_common::Message;
+use geoclaim_consumer::areas::AreaError;
 use geoclaim_consumer::areas::{AreaForms, parse_typed};
 use geoclaim_producer::source::split_layer;
 
@@ -22,36 +24,34 @@ fn read_chosen(
     filter: Option<&FeatureFilter>,
     needs_wgs84: bool,
 ) -> Result<AreaForms, Failure> {
-    let unreadable = |cause: &str| {
+    let unreadable = |cause: Message| {
         let short: String = aoi.chars().take(200).collect();
-        Failure::misuse(format!("cannot read --aoi {short}: {cause}"))
+        Failure::misuse(message!("cannot read --aoi {short}: {cause}"))
     };
 
     match areas_file(aoi) {
-        None if filter.is_some() => Err(unreadable(
-            "it has no properties for --aoi-where; hint: give a file",
-        )),
+        None if filter.is_some() => Err(unreadable(message!(
+            "it has no properties for --aoi-where; hint: give a file"
+        ))),
         None => AreaForms::of_typed(aoi)
             .checked(needs_wgs84)
-            .map_err(|error| unreadable(&with_advice_for_text(&error.problem))),
-        Some(_) if is_missing(aoi) => Err(unreadable(
-            "no such file; hint: give an existing file, a bounding box WEST,SOUTH,EAST,NORTH, or a polygon in WKT",
-        )),
+            .map_err(|error| unreadable(with_advice_for_text(error))),
+        Some(_) if is_missing(aoi) => Err(unreadable(message!(
+            "no such file; hint: give an existing file, a bounding box WEST,SOUTH,EAST,NORTH, or a polygon in WKT"
+        ))),
         Some(file) => Ok(geoclaim::read_area_forms(file, filter, needs_wgs84)?),
     }
 }
 
 /// Replaces the advice to give a file another CRS, which does not fit areas that are typed.
-fn with_advice_for_text(problem: &str) -> String {
-    match problem
-        .rsplit_once("; ")
-        .filter(|(_, advice)| advice.contains("-s_srs") || advice.contains("-a_srs"))
-    {
-        Some((cause, _)) => format!(
-            "{cause}; hint: name the CRS that its coordinates are in, as in 'SRID=2056;POLYGON((…))'"
-        ),
-        None => problem.to_owned(),
+fn with_advice_for_text(error: AreaError) -> Message {
+    if !error.is_of_crs {
+        return error.problem;
     }
+    message!(
+        "{}; hint: name the CRS that its coordinates are in, as in 'SRID=2056;POLYGON((…))'",
+        error.problem.statement()
+    )
 }
 
 /// Returns the file that the value of --aoi names; `None` for a box or other text.
@@ -91,9 +91,9 @@ impl FilterArgs {
         for value in &self.filter {
             let table = split_table(value).map(|(table, _)| table);
             if !tables.insert(table) {
-                return Err(Failure::misuse(
-                    "cannot use --where twice for one table; hint: join the filters with AND",
-                ));
+                return Err(Failure::misuse(message!(
+                    "cannot use --where twice for one table; hint: join the filters with AND"
+                )));
             }
         }
 
@@ -145,9 +145,7 @@ impl FilterArgs {
             .as_deref()
             .map(str::parse)
             .transpose()
-            .map_err(|fault: geoclaim::Fault| {
-                Failure::misuse(fault.detail.replacen("the filter", "--aoi-where", 1))
-            })
+            .map_err(|fault: geoclaim::Fault| fault.about(geoclaim::Setting::AreaFilter).into())
     }
 
     /// Reads the areas of a value of --aoi that --aoi-where chooses.
@@ -247,9 +245,9 @@ impl AreaArgs {
     /// Reads the areas that --aoi-where chooses.
     pub(crate) fn read_chosen(&self, filters: &FilterArgs) -> Result<AreaForms, Failure> {
         let Some(aoi) = self.value() else {
-            return Err(Failure::misuse(
-                "cannot compare the copy: it has no pulled layer, and a layer of consume does not remember its areas; hint: give --aoi and the other options of its consumer",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot compare the copy: it has no pulled layer, and a layer of consume does not remember its areas; hint: give --aoi and the other options of its consumer"
+            )));
         };
         read_chosen(aoi, filters.of_areas()?.as_ref(), true)
     }
@@ -266,7 +264,7 @@ impl AreaArgs {
         }
         areas.into_chosen(ids).map_err(|missing| {
             let missing = missing.join(", ");
-            Failure::misuse(format!(
+            Failure::misuse(message!(
                 "cannot use --areas-only: {} has no area {missing}; hint: use ids of the file",
                 self.text()
             ))

@@ -63,14 +63,14 @@ impl ChangeArgs {
                 .filter(|file| file.as_os_str() == "-")
                 .count();
             if stdin_readers == 0 && input.files.is_empty() && has_standard_input() {
-                return Err(Failure::misuse(
-                    "cannot push only the deletions: standard input has data; hint: name - to take it as the upserts, or close it",
-                ));
+                return Err(Failure::misuse(message!(
+                    "cannot push only the deletions: standard input has data; hint: name - to take it as the upserts, or close it"
+                )));
             }
             if stdin_readers > 1 {
-                return Err(Failure::misuse(
-                    "cannot read standard input twice; hint: name a file for the upserts or for --deleted",
-                ));
+                return Err(Failure::misuse(message!(
+                    "cannot read standard input twice; hint: name a file for the upserts or for --deleted"
+                )));
             }
             job = job.deleted(input.id_lists(&self.deleted)?);
         }

@@ -76,9 +76,9 @@ impl fmt::Debug for Property {
 impl Property {
     fn pair(&self) -> Result<(String, String), Fault> {
         let (name, value) = self.0.split_once('=').ok_or_else(|| {
-            Fault::configuration(
-                "cannot read a Kafka property: it has no \"=\"; hint: write NAME=VALUE after -X",
-            )
+            Fault::configuration(message!(
+                "cannot read a Kafka property: it has no \"=\"; hint: write NAME=VALUE after -X"
+            ))
         })?;
         Ok((name.trim().to_owned(), value.to_owned()))
     }
@@ -169,17 +169,17 @@ impl ConnectionArgs {
     /// Returns where the topic is.
     pub(crate) fn place(&self) -> Result<TopicPlace, Failure> {
         match (&self.local, &self.brokers) {
-            (Some(_), Some(_)) => Err(Failure::misuse(
-                "cannot connect: --local (GEOCLAIM_LOCAL) and --brokers (GEOCLAIM_BROKERS) are both set; hint: remove one of them",
-            )),
+            (Some(_), Some(_)) => Err(Failure::misuse(message!(
+                "cannot connect: --local (GEOCLAIM_LOCAL) and --brokers (GEOCLAIM_BROKERS) are both set; hint: remove one of them"
+            ))),
             (Some(directory), None) => Ok(TopicPlace::Local(LocalDirectory::new(directory))),
             #[cfg(feature = "kafka")]
             (None, Some(brokers)) => Ok(TopicPlace::Kafka(self.settings(brokers)?)),
             #[cfg(not(feature = "kafka"))]
             (None, Some(_)) => Err(Failure::without_feature("connect to Kafka", "kafka")),
-            (None, None) => Err(Failure::misuse(
-                "cannot connect: no brokers; hint: give --brokers HOST:PORT, or --local DIR to work without Kafka",
-            )),
+            (None, None) => Err(Failure::misuse(message!(
+                "cannot connect: no brokers; hint: give --brokers HOST:PORT, or --local DIR to work without Kafka"
+            ))),
         }
     }
 
@@ -212,14 +212,14 @@ impl ConnectionArgs {
     /// Returns the connection for a command that works only with Kafka.
     pub(crate) fn connect_to_kafka(&self) -> Result<Connection, Failure> {
         if self.is_empty() {
-            return Err(Failure::misuse(
-                "cannot connect: no brokers; hint: give --brokers HOST:PORT, or set GEOCLAIM_BROKERS",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot connect: no brokers; hint: give --brokers HOST:PORT, or set GEOCLAIM_BROKERS"
+            )));
         }
         if self.place()?.is_local() {
-            return Err(Failure::misuse(
-                "cannot use --local: this command needs Kafka; hint: give --brokers HOST:PORT instead",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot use --local: this command needs Kafka; hint: give --brokers HOST:PORT instead"
+            )));
         }
         self.connect()
     }
@@ -251,19 +251,19 @@ impl ConnectionArgs {
                 .and_then(DatasetAddress::split)
                 .is_some()
             {
-                return Err(Failure::misuse(
-                    "cannot choose a dataset: the store is the URL of a dataset; hint: give that URL as an argument, without --store",
-                ));
+                return Err(Failure::misuse(message!(
+                    "cannot choose a dataset: the store is the URL of a dataset; hint: give that URL as an argument, without --store"
+                )));
             }
             if self.brokers.is_none() {
-                return Err(Failure::misuse(
-                    "cannot choose a dataset: none is named; hint: give --dataset NAME, or set GEOCLAIM_TOPIC",
-                ));
+                return Err(Failure::misuse(message!(
+                    "cannot choose a dataset: none is named; hint: give --dataset NAME, or set GEOCLAIM_TOPIC"
+                )));
             }
         }
-        Err(Failure::misuse(
-            "cannot connect: no topic; hint: give --topic NAME, or set GEOCLAIM_TOPIC",
-        ))
+        Err(Failure::misuse(message!(
+            "cannot connect: no topic; hint: give --topic NAME, or set GEOCLAIM_TOPIC"
+        )))
     }
 
     /// Returns the URL of the store; `None` if the user has named none.
@@ -277,7 +277,7 @@ impl ConnectionArgs {
     pub(crate) fn store(&self) -> Result<String, Failure> {
         self.optional_store().ok_or_else(|| {
             Failure::misuse(
-                "cannot connect: no store; hint: give --store URL, such as --store file:///DIR, or set GEOCLAIM_STORE",
+                message!("cannot connect: no store; hint: give --store URL, such as --store file:///DIR, or set GEOCLAIM_STORE"),
             )
         })
     }

@@ -9,7 +9,7 @@ use geoclaim::{
     areas::Bbox,
     input::{EventUnit, InputBucket, LongEdges, MeasureOptions, ScanOptions, Validity},
 };
-use geoclaim_common::limits;
+use geoclaim_common::{Message, limits};
 use geoclaim_geometry::{geojson::BodyCrs, reproject, system::declared_crs};
 use geoclaim_producer::{
     read::{CrsRule, InputNotes, ReadOptions},
@@ -109,16 +109,16 @@ pub(crate) struct InputArgs {
 }
 
 /// Parses a CRS, and checks that it can be transformed.
-pub(crate) fn parse_crs(text: &str) -> Result<BodyCrs, String> {
+pub(crate) fn parse_crs(text: &str) -> Result<BodyCrs, Message> {
     let epsg = reproject::named(text).map_err(|cause| match reproject::code(text) {
-        Ok(_) => format!("{cause}; hint: transform the file with ogr2ogr -s_srs {text} -t_srs EPSG:4326 FILE.geojson FILE"),
-        Err(_) => cause,
+        Ok(_) => message!("{cause}; hint: transform the file with ogr2ogr -s_srs {text} -t_srs EPSG:4326 FILE.geojson FILE"),
+        Err(_) => cause.into(),
     })?;
     Ok(epsg.map_or(BodyCrs::Wgs84, BodyCrs::Epsg))
 }
 
 /// Also takes a registered CRS that cannot be transformed. Only `push` can use that.
-fn parse_any_crs(text: &str) -> Result<BodyCrs, String> {
+fn parse_any_crs(text: &str) -> Result<BodyCrs, Message> {
     declared_crs(text).or_else(|_| parse_crs(text))
 }
 
@@ -128,9 +128,9 @@ fn is_unqualified(column: &str) -> bool {
 }
 
 fn two_id_rules() -> Failure {
-    Failure::misuse(
-        "cannot use two sources of the ids for one table; hint: give --id-property or --id once, name a key of several columns with --id-columns, or write TABLE.COLUMN",
-    )
+    Failure::misuse(message!(
+        "cannot use two sources of the ids for one table; hint: give --id-property or --id once, name a key of several columns with --id-columns, or write TABLE.COLUMN"
+    ))
 }
 
 impl InputArgs {
@@ -323,8 +323,6 @@ impl InputArgs {
 pub(crate) fn print_notes(notes: &InputNotes) {
     let texts = notes.all().into_iter().map(|note| note.to_string());
     for text in texts.chain(notes.missing_pages(0)) {
-        crate::output::warning(&crate::output::printable(&crate::failure::with_options(
-            &text,
-        )));
+        crate::output::warning(&crate::output::printable(&text));
     }
 }

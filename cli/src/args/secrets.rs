@@ -17,7 +17,7 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
     for text in texts.take_while(|text| *text != "--") {
         #[cfg(feature = "kafka")]
         if let Some(name) = secret_property(text) {
-            return Err(Failure::misuse(format!(
+            return Err(Failure::misuse(message!(
                 "cannot take {name} from the command line, where other users can see it; hint: write it into a file and give \
                  --kafka-config FILE, or set GEOCLAIM_KAFKA_PROPERTIES"
             )));
@@ -28,7 +28,7 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
             _ => text.strip_prefix("--sink-header=").unwrap_or_default(),
         };
         if header.to_ascii_lowercase().contains("authorization:") {
-            return Err(Failure::misuse(format!(
+            return Err(Failure::misuse(message!(
                 "cannot take the header Authorization from the command line, where other users can see it; hint: write it into \
                  a file and give --sink-header-file FILE, or set {SINK_HEADERS}"
             )));
@@ -41,7 +41,7 @@ pub(crate) fn refuse_secrets(args: &[OsString]) -> Result<(), Failure> {
             } else {
                 "set the password in PGPASSWORD, or the URL of a sink in geoclaim.env"
             };
-            return Err(Failure::misuse(format!(
+            return Err(Failure::misuse(message!(
                 "cannot take a URL with a password from the command line, where other users can see it; hint: {advice}"
             )));
         }

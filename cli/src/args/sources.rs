@@ -7,6 +7,7 @@ use std::{
 };
 
 use geoclaim::{FileOptions, Source};
+use geoclaim_common::Message;
 
 use crate::{failure::Failure, output::shell_word};
 
@@ -27,9 +28,9 @@ pub(crate) fn sources(
     open: OpenPath,
 ) -> Result<Vec<Source>, Failure> {
     if files.is_empty() && std::io::stdin().is_terminal() {
-        return Err(Failure::misuse(
-            "cannot read features: no file is named; hint: name a GeoJSON file, or - for standard input",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot read features: no file is named; hint: name a GeoJSON file, or - for standard input"
+        )));
     }
     if files.is_empty() {
         return sources_of(Path::new("-"), options, open);
@@ -56,39 +57,43 @@ fn sources_of(file: &Path, options: &FileOptions, open: OpenPath) -> Result<Vec<
         })?);
     }
 
-    let refuse = |cause: &str| {
+    let refuse = |cause: Message| {
         let name = crate::output::printable(&url);
-        Err(Failure::misuse(format!("cannot read {name}: {cause}")))
+        Err(Failure::misuse(message!("cannot read {name}: {cause}")))
     };
     if let Some(command) = download(&url) {
-        return refuse(&download_advice(file, &command));
+        return refuse(download_advice(file, &command));
     }
     if url != "-" {
         return Ok(open(file, options)?);
     }
 
     if options.within.is_some() {
-        return refuse("a box selects only from GeoParquet files; hint: leave it out (--bbox)");
+        return refuse(message!(
+            "a box selects only from GeoParquet files; hint: leave it out (--bbox)"
+        ));
     }
     if options.sql.is_some() {
-        return refuse("a query reads only from a database; hint: name one (--sql)");
+        return refuse(message!(
+            "a query reads only from a database; hint: name one (--sql)"
+        ));
     }
     Ok(vec![Source::stdin(options)])
 }
 
 /// Says why a file in a bucket cannot be read, and how to use the `command` that downloads it.
-fn download_advice(file: &Path, command: &str) -> String {
+fn download_advice(file: &Path, command: &str) -> Message {
     let url = file.to_string_lossy();
     let is_binary = [".parquet", ".gpkg", ".zip", ".fgb"]
         .iter()
         .any(|extension| url.ends_with(extension));
     if is_binary {
         let name = shell_word(file.file_name().unwrap_or_default().as_ref());
-        format!(
+        message!(
             "this format cannot be read from a URL; hint: download it first:\n  {command} > {name}"
         )
     } else {
-        format!(
+        message!(
             "it is a URL; hint: pipe it:\n  {command} | {}",
             with_stdin(file)
         )

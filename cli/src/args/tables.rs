@@ -2,6 +2,7 @@
 
 use clap::{Arg, ArgAction, Args, ValueEnum as _};
 use geoclaim::{DeleteLimit, IdRule, PushJob};
+use geoclaim_common::Message;
 
 use super::Given as _;
 
@@ -21,14 +22,14 @@ pub(crate) fn for_datasets(option: Arg) -> Arg {
 /// A limit, and the table that it names.
 pub(crate) type GivenLimit = (Option<String>, DeleteLimit);
 
-pub(crate) fn given_limit(text: &str) -> Result<GivenLimit, String> {
+pub(crate) fn given_limit(text: &str) -> Result<GivenLimit, Message> {
     let (table, limit) = match text.rsplit_once('=') {
         Some((table, limit)) => (Some(table.to_owned()), limit),
         None => (None, text),
     };
     let limit = limit
         .parse::<DeleteLimit>()
-        .map_err(|why| format!("{why}, or TABLE=LIMIT"))?;
+        .map_err(|why| message!("{why}, or TABLE=LIMIT"))?;
     Ok((table, limit))
 }
 

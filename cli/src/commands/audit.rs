@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::{
     args::{InlineLimitArgs, LedgerArgs, maintenance::MaintenanceArgs, time},
-    failure::{Failure, status, with_options},
+    failure::{Failure, status},
     output::{self, progress::ProgressLine},
     signals,
 };
@@ -76,7 +76,7 @@ pub(crate) async fn run(args: AuditArgs) -> Result<ExitCode, Failure> {
     });
     let findings = tokio::select! {
         findings = audit => findings,
-        () = signals::shutdown() => return Err(Failure::interrupted("cannot complete the audit: it was interrupted; hint: run it again")),
+        () = signals::shutdown() => return Err(Failure::interrupted(message!("cannot complete the audit: it was interrupted; hint: run it again"))),
     };
 
     let is_wrong = findings.iter().any(|finding| finding.status != Status::Ok);
@@ -109,7 +109,7 @@ fn print(findings: &[Finding]) -> Result<(), Failure> {
         };
         output::out(&format!(
             "{status}  {check:width$}  {}\n",
-            output::printable(&with_options(detail)).replace('\n', " ")
+            output::printable(&detail.sentence()).replace('\n', " ")
         ))?;
     }
 

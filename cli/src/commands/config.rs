@@ -28,9 +28,9 @@ pub(crate) fn run(args: &ConfigArgs) -> Result<ExitCode, Failure> {
         None => SettingsFile::load(&crate::invocation::arguments().collect::<Vec<_>>())?,
     };
     let Some(file) = file else {
-        return Err(Failure::misuse(
-            "cannot find geoclaim.toml in this directory; hint: name a file: geoclaim config check FILE",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot find geoclaim.toml in this directory; hint: name a file: geoclaim config check FILE"
+        )));
     };
 
     let mut mistakes = file.mistakes(&program());

@@ -4,6 +4,7 @@ use std::{process::ExitCode, time::Duration};
 
 use clap::{Arg, Args};
 use geoclaim::{EraseJob, Erased};
+use geoclaim_common::Message;
 
 use crate::{
     args::{Given as _, SpoolArgs, maintenance::MaintenanceArgs, time},
@@ -62,7 +63,8 @@ pub(crate) async fn run(args: EraseArgs) -> Result<ExitCode, Failure> {
 
     let left = &erased.left;
     let failure = (!left.is_empty()).then(|| {
-        Failure::wrong(left.join("\n")).listing("cannot erase everything".to_owned(), left)
+        Failure::wrong(Message::joined(left.clone(), "\n"))
+            .listing("cannot erase everything".to_owned(), left)
     });
     if args.shared.report.is_json() {
         output::failures::json_with(&erased, failure.as_ref())?;

@@ -75,7 +75,7 @@ pub(crate) async fn run(args: ExportArgs) -> Result<ExitCode, Failure> {
     let mut report = tokio::select! {
         report = ProgressLine::of_state(job.progress(), job.export(&args.file)) => report?,
         () = stop => {
-            return Err(Failure::interrupted(format!("cannot write {name}: interrupted; hint: run the command again")));
+            return Err(Failure::interrupted(message!("cannot write {name}: interrupted; hint: run the command again")));
         }
     };
 

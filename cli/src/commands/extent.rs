@@ -18,7 +18,7 @@ use crate::{
         ReportArgs,
         input::{InputArgs, print_notes},
     },
-    failure::{Failure, status, with_options},
+    failure::{Failure, status},
     output,
 };
 
@@ -82,7 +82,7 @@ fn measure_all(args: &ExtentArgs) -> Result<ExitCode, Failure> {
                 Err(ReadProblem { place, problem, .. }) => {
                     report.rejected += 1;
                     output::json(&RejectedFeature {
-                        error: with_options(&problem),
+                        error: problem.sentence(),
                         at: at(&name, &place),
                     })?;
                 }

@@ -51,7 +51,7 @@ pub(crate) async fn run(args: JanitorArgs) -> Result<ExitCode, Failure> {
     let cleaning = janitor.run(|leftover| output::line(&output::printable(&described(leftover))));
     let report = tokio::select! {
         done = progress.during(cleaning, |_| ()) => done?,
-        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the clean-up: interrupted; hint: run the command again")),
+        () = signals::shutdown() => return Err(Failure::interrupted(message!("cannot finish the clean-up: interrupted; hint: run the command again"))),
     };
 
     if args.report.is_json() {

@@ -55,7 +55,7 @@ pub(crate) async fn run(args: FeatureLogArgs) -> Result<ExitCode, Failure> {
     let log = tokio::select! {
         log = ProgressLine::of_state(job.progress(), job) => log?,
         () = signals::shutdown() => {
-            return Err(Failure::interrupted("cannot finish the log: interrupted; hint: run the command again"));
+            return Err(Failure::interrupted(message!("cannot finish the log: interrupted; hint: run the command again")));
         }
     };
     if args.report.is_json() {

@@ -85,7 +85,7 @@ fn plan_all(args: &PlanArgs, progress: &ProgressLine) -> Result<PlanOutput, Fail
             {
                 rejected += 1;
                 let place = at(&name, &place);
-                output::refusal::print(&Failure::wrong(format!("{place}: {problem}")));
+                output::refusal::print(&Failure::wrong(message!("{place}: {problem}")));
             }
             progress.message(&format!("{} features", planning.sizes.count() + rejected));
         }

@@ -190,7 +190,7 @@ pub(crate) async fn run(args: PullArgs) -> Result<ExitCode, Failure> {
 
     tokio::select! {
         ended = pull_each_layer(job, &args) => ended,
-        () = stop => Err(Failure::interrupted("cannot finish the pull: interrupted; hint: run the command again")),
+        () = stop => Err(Failure::interrupted(message!("cannot finish the pull: interrupted; hint: run the command again"))),
     }
 }
 

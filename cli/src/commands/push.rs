@@ -214,9 +214,9 @@ pub(crate) async fn run(mut args: PushArgs) -> Result<ExitCode, Failure> {
         args.report.answer_on_stdout();
     }
     if args.output_is_an_input() {
-        return Err(Failure::misuse(
-            "cannot write the changes: --output names an input; hint: choose another file",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot write the changes: --output names an input; hint: choose another file"
+        )));
     }
 
     let settings = PublishSettings {
@@ -300,7 +300,7 @@ async fn watched<T>(
 ) -> Result<T, Failure> {
     tokio::select! {
         done = line.with_steps(progress, work) => Ok(done?),
-        () = signals::shutdown() => Err(Failure::interrupted("cannot finish the push: interrupted; hint: run the command again")),
+        () = signals::shutdown() => Err(Failure::interrupted(message!("cannot finish the push: interrupted; hint: run the command again"))),
     }
 }
 

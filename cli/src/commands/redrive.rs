@@ -10,7 +10,7 @@ use geoclaim::{
 
 use crate::{
     args::{ConnectionArgs, DeadLetterArgs, LedgerArgs, ReportArgs, time},
-    failure::{Failure, status, with_options},
+    failure::{Failure, status},
     output::{self, progress::ProgressLine},
     signals,
 };
@@ -91,7 +91,7 @@ pub(crate) async fn run(args: RedriveArgs) -> Result<ExitCode, Failure> {
     let progress = ProgressLine::of_work();
     let report = tokio::select! {
         done = progress.during(job.into_future(), |_| ()) => done?,
-        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the redrive: interrupted; hint: run the command again to send the rest")),
+        () = signals::shutdown() => return Err(Failure::interrupted(message!("cannot finish the redrive: interrupted; hint: run the command again to send the rest"))),
     };
 
     let failure = report.failure.clone().map(Failure::from);
@@ -110,7 +110,7 @@ fn print_letter(name: &str, letter: NotSent<'_>) {
             format!("{name}: can be sent again. It failed because of {reason}: {detail}")
         }
     };
-    output::line(&output::printable(&with_options(&line)));
+    output::line(&output::printable(&line));
 }
 
 fn print(args: &RedriveArgs, report: &RedriveReport, topic: &str) {

@@ -31,7 +31,7 @@ pub(crate) struct ManualArgs {
 pub(crate) fn manual(args: &ManualArgs) -> Result<ExitCode, Failure> {
     clap_mangen::generate_to(Cli::command(), &args.directory).map_err(|error| {
         let directory = args.directory.display();
-        Failure::misuse(format!("cannot write to {directory}: {error}"))
+        Failure::misuse(message!("cannot write to {directory}: {error}"))
     })?;
     Ok(ExitCode::SUCCESS)
 }

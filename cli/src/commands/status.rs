@@ -7,7 +7,6 @@ use geoclaim::{
     Connection, ConsumedLayer, DatasetDownload, DatasetStatus, LayerStatus, PullJob, StoreStatus,
     sink::SinkUrl,
 };
-use geoclaim_common::message::unmarked;
 use serde_json::json;
 
 use crate::{
@@ -83,9 +82,9 @@ async fn describe_copy(
             .await?
     };
     if pulled.is_empty() && consumed.is_empty() {
-        return Err(Failure::misuse(
-            "cannot describe the copy: it does not exist, or has no such layer of pull or consume; hint: check the names",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot describe the copy: it does not exist, or has no such layer of pull or consume; hint: check the names"
+        )));
     }
 
     if is_json {
@@ -342,7 +341,7 @@ fn print_layer(layer: &LayerStatus) {
             layer
                 .problem
                 .as_ref()
-                .map(|problem| unmarked(geoclaim::Setting::split(problem).0)),
+                .map(|problem| problem.without_settings().sentence()),
         ),
     ] {
         if let Some(value) = value {

@@ -93,7 +93,7 @@ impl KafkaOnly {
         }
         match &*ignored.join(", ") {
             "" => Ok(()),
-            options => Err(Failure::misuse(format!(
+            options => Err(Failure::misuse(message!(
                 "cannot use {options} without brokers: such a sweep reads no Kafka topic or archive, and deletes with no grace period or limit; hint: give --brokers, or leave out {options}"
             ))),
         }
@@ -158,7 +158,7 @@ async fn sweep_releases(args: &SweepArgs, store: String) -> Result<ExitCode, Fai
 
     let swept = tokio::select! {
         swept = ProgressLine::of_state(job.progress(), job) => swept?,
-        () = signals::shutdown() => return Err(Failure::interrupted("cannot finish the sweep: interrupted; hint: run it again to continue")),
+        () = signals::shutdown() => return Err(Failure::interrupted(message!("cannot finish the sweep: interrupted; hint: run it again to continue"))),
     };
 
     let failure = if swept.is_refused {
@@ -308,7 +308,7 @@ async fn sweep_with_kafka(args: SweepArgs) -> Result<ExitCode, Failure> {
             (0, _) => "no body was deleted".to_owned(),
             (bodies, _) => format!("{bodies} were deleted"),
         };
-        output::refusal::print(&Failure::wrong(format!("{deleted}: {refused}")));
+        output::refusal::print(&Failure::wrong(message!("{deleted}: {refused}")));
     }
     Ok(status(report.refused.is_some()))
 }

@@ -15,7 +15,7 @@ pub(crate) fn refuse_unless_taken(matches: &ArgMatches) -> Result<(), Failure> {
         && let Ok(Some(topic)) = options.try_get_one::<String>("topic")
         && topic.contains(TABLE_PLACEHOLDER)
     {
-        return Err(Failure::misuse(format!(
+        return Err(Failure::misuse(message!(
             "cannot use the template {topic}: {command} works on one topic; hint: run it for each table, with --topic {}",
             topic.replace(TABLE_PLACEHOLDER, "NAME")
         )));

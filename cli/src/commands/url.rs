@@ -59,7 +59,7 @@ pub(crate) async fn run(args: UrlArgs) -> Result<ExitCode, Failure> {
 
     let url = bucket.presign(&key, args.expires).await?;
     if !is_there {
-        return Err(Failure::wrong(format!(
+        return Err(Failure::wrong(message!(
             "cannot create a URL: the store has no {key}; hint: check the digest and --store"
         )));
     }

@@ -99,7 +99,7 @@ pub(crate) async fn run(args: WatchArgs) -> Result<ExitCode, Failure> {
         .map(|url| store::open_existing(&url))
         .transpose()?;
     let listener = TcpListener::bind(args.listen).await.map_err(|error| {
-        Failure::misuse(format!(
+        Failure::misuse(message!(
             "cannot serve the map at {}: {error}; hint: choose another port with --listen",
             args.listen
         ))
@@ -146,7 +146,7 @@ pub(crate) async fn run(args: WatchArgs) -> Result<ExitCode, Failure> {
 
     let ended = tokio::select! {
         served = live::serve(listener, Arc::clone(&map), token) => {
-            served.map_err(|error| Failure::wrong(format!("cannot serve the map: {error}")))
+            served.map_err(|error| Failure::wrong(message!("cannot serve the map: {error}")))
         }
         read = records => read.map_err(Failure::from),
         never = tail_letters(&map, &place, &letters, &is_stopped) => match never {},

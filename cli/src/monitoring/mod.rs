@@ -13,6 +13,7 @@ use std::{
 
 use clap::Args;
 use geoclaim::{ConsumeStatus, PrometheusMetrics};
+use geoclaim_common::Message;
 use tokio::net::TcpListener;
 
 use crate::{failure::Failure, output};
@@ -71,23 +72,23 @@ impl Health {
     }
 
     /// Returns why the service must be restarted, if it must.
-    fn check_alive(&self) -> Result<(), String> {
+    fn check_alive(&self) -> Result<(), Message> {
         let Some(Some(status)) = self.started.get() else {
             return Ok(());
         };
         match status.since_last_poll() {
             // In a rebalance, the polls wait for the sink. A restart would not end its outage.
             Some(silent) if silent > LONGEST_POLL && status.stalled_for().is_none() => {
-                Err(format!("no poll for {} s", silent.as_secs()))
+                Err(message!("no poll for {} s", silent.as_secs()))
             }
             _ => Ok(()),
         }
     }
 
     /// Returns why the service does not process events, if so.
-    fn check_ready(&self) -> Result<(), String> {
+    fn check_ready(&self) -> Result<(), Message> {
         if self.is_closed.load(Ordering::Relaxed) {
-            return Err("stopping".to_owned());
+            return Err("stopping".into());
         }
         // The cause stays in the log, because this port has no authentication.
         if let Some(Some(status)) = self.started.get()
@@ -96,13 +97,13 @@ impl Health {
             let place = topic
                 .map(|topic| format!(" in {topic}"))
                 .unwrap_or_default();
-            return Err(format!("no progress for {} s{place}", time.as_secs()));
+            return Err(message!("no progress for {} s{place}", time.as_secs()));
         }
 
         match self.started.get() {
-            None => Err("starting".to_owned()),
+            None => Err("starting".into()),
             Some(Some(status)) if !status.has_joined() => {
-                Err("waiting for the consumer group".to_owned())
+                Err("waiting for the consumer group".into())
             }
             Some(_) => self.check_alive(),
         }
@@ -116,7 +117,7 @@ impl MonitoringArgs {
             return Ok(self.clone());
         };
         let metrics = address(&text)
-            .map_err(|cause| Failure::misuse(format!("cannot use {VARIABLE}: {cause}")))?;
+            .map_err(|cause| Failure::misuse(message!("cannot use {VARIABLE}: {cause}")))?;
         Ok(Self {
             metrics: Some(metrics),
         })
@@ -130,7 +131,7 @@ impl MonitoringArgs {
         };
 
         let listener = TcpListener::bind(address).await.map_err(|error| {
-            Failure::misuse(format!(
+            Failure::misuse(message!(
                 "cannot serve metrics at {address}: {error}; hint: choose another port for --metrics"
             ))
         })?;

@@ -16,6 +16,7 @@ use axum::{
     routing::get,
 };
 use geoclaim::PrometheusMetrics;
+use geoclaim_common::Message;
 use geoclaim_map::live::is_this_machine;
 use hyper::server::conn::http1;
 use hyper_util::{
@@ -99,7 +100,7 @@ async fn respond(State(is_local): State<bool>, request: Request, routes: Next) -
     ([(CONTENT_TYPE, METRICS_TYPE)], routes.run(request).await).into_response()
 }
 
-fn probe(check: Result<(), String>) -> (StatusCode, String) {
+fn probe(check: Result<(), Message>) -> (StatusCode, String) {
     match check {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),

@@ -2,7 +2,7 @@
 
 use std::{
     ffi::OsString,
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal},
     sync::OnceLock,
 };
 
@@ -22,7 +22,7 @@ use super::{
     progress::{self, ProgressForm},
     traces,
 };
-use crate::failure::{Failure, with_all_options};
+use crate::failure::Failure;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
@@ -94,9 +94,9 @@ impl LogArgs {
                 .take_while(|arg| arg != "--")
                 .any(|arg| is_quiet_flag(&arg.to_string_lossy()))
         {
-            return Err(Failure::misuse(
-                "cannot use both --quiet and --verbose: they contradict each other; hint: leave out one of them",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot use both --quiet and --verbose: they contradict each other; hint: leave out one of them"
+            )));
         }
         Ok(())
     }
@@ -133,21 +133,6 @@ pub(crate) fn shows_colour() -> bool {
     is_wanted && console::Term::stderr().features().colors_supported()
 }
 
-/// Writes log events with options in place of the library's settings. Each call gets a whole event.
-struct LogWriter;
-
-impl Write for LogWriter {
-    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        let line = with_all_options(&String::from_utf8_lossy(event));
-        io::stderr().write_all(line.as_bytes())?;
-        Ok(event.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Subscribes to log events and traces. Default level of the log: warnings. `GEOCLAIM_LOG`
 /// overrides it with a filter of `tracing`.
 ///
@@ -163,7 +148,7 @@ pub(crate) fn subscribe(args: &LogArgs) -> Result<impl Sized + use<>, Failure> {
     let has_colour = shows_colour();
     let _ = FORMAT.set(args.log_format);
     progress::choose_form(args.progress_form());
-    let lines = fmt::layer().with_writer(|| LogWriter);
+    let lines = fmt::layer().with_writer(io::stderr);
     let lines = match args.log_format {
         LogFormat::Text => lines.with_ansi(has_colour).with_target(false).boxed(),
         LogFormat::Json => lines.json().boxed(),

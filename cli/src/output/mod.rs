@@ -36,7 +36,7 @@ pub(crate) use geoclaim_common::text::counted;
 use geoclaim_common::{clock::Stopwatch, platform::is_closed_pipe};
 use serde::Serialize;
 
-use crate::failure::{Failure, with_all_options};
+use crate::failure::Failure;
 
 fn styled(style: Style, word: &str) -> String {
     if logging::shows_colour() && !logging::is_json() {
@@ -79,7 +79,7 @@ pub(crate) fn notice(notice: &Notice) {
 }
 
 fn print_notice(notice: &Notice) {
-    let text = with_all_options(&notice.to_string());
+    let text = notice.to_string();
     match notice.without_topic() {
         Notice::AreasKept { .. } => error(&text),
         // These are usual in a first run.
@@ -297,7 +297,7 @@ fn unwritten(error: io::Error) -> Failure {
     if is_closed_pipe(&error) && !NEEDS_READER.load(Ordering::Relaxed) {
         std::process::exit(0);
     }
-    Failure::wrong(format!("cannot write to standard output: {error}"))
+    Failure::wrong(message!("cannot write to standard output: {error}"))
 }
 
 /// Formats a number of bytes, such as `3.0 MB`.

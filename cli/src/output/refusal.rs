@@ -15,7 +15,7 @@ use std::io::{self, IsTerminal};
 use anstyle::AnsiColor;
 use console::measure_text_width;
 use geoclaim::Setting;
-use geoclaim_common::message::{MessageHint, MessageParts};
+use geoclaim_common::{Message, message::MessageHint};
 
 use super::{one_line, printable, styled};
 use crate::{
@@ -100,66 +100,66 @@ impl Layout {
         if let Some((heading, items)) = failure.list() {
             self.labelled("error", heading);
             for item in items {
-                let parts = MessageParts::of(item);
-                self.cause(parts.statement);
-                hints.extend(parts.hints);
+                self.cause(&item.statement().to_string());
+                hints.extend_from_slice(item.hints());
             }
         } else {
-            let parts = MessageParts::of(failure.sentence());
-            self.statement(&parts);
-            hints = parts.hints;
+            self.statement(&failure.detail);
+            hints.extend_from_slice(failure.detail.hints());
         }
-        self.hints(hints, &failure.settings());
+        self.hints(&hints, failure.detail.settings());
         self.lines.join("\n")
     }
 
-    fn statement(&mut self, parts: &MessageParts<'_>) {
-        if parts.causes.len() == 1 || parts.action.is_empty() {
-            return self.labelled("error", parts.statement);
+    fn statement(&mut self, message: &Message) {
+        let Some(action) = message.action().filter(|_| message.causes().count() > 1) else {
+            return self.labelled("error", &message.statement().to_string());
+        };
+        self.labelled("error", &action.to_string());
+        for cause in message.causes() {
+            self.cause(&cause.to_string());
         }
-        self.labelled("error", parts.action);
-        for cause in &parts.causes {
-            self.cause(cause);
-        }
-        if let Some(outcome) = parts.outcome {
+        if let Some(outcome) = message.outcome() {
             self.labelled("note", outcome);
         }
     }
 
     /// Adds each hint once. A single option follows its advice, and several have a line each.
-    fn hints(&mut self, given: Vec<MessageHint<'_>>, settings: &[Setting]) {
+    fn hints(&mut self, given: &[MessageHint], settings: &[Setting]) {
         let names: Vec<String> = settings.iter().copied().map(option).collect();
         let mut options: Vec<&str> = names.iter().flat_map(|name| name.split(" or ")).collect();
         options.dedup();
         let mut hints = Vec::new();
-        for hint in given {
+        for MessageHint { advice, command } in given {
+            let colon = if command.is_some() { ":" } else { "" };
+            let hint = (
+                format!("{advice}{colon}"),
+                command.as_ref().map(ToString::to_string),
+            );
             if !hints.contains(&hint) {
                 hints.push(hint);
             }
         }
 
         // Options must not look like a part of a command, or of a hint that they are not for.
-        let needs_own_hint = hints.last().is_none_or(|hint| hint.command.is_some())
+        let needs_own_hint = hints.last().is_none_or(|(_, command)| command.is_some())
             || (hints.len() > 1 && options.len() > 1);
         if !options.is_empty() && needs_own_hint {
             let text = match options.len() {
                 1 => "check this option",
                 _ => "these options can help",
             };
-            hints.push(MessageHint {
-                text,
-                command: None,
-            });
+            hints.push((text.to_owned(), None));
         }
 
-        for (index, hint) in hints.iter().enumerate() {
+        for (index, (advice, command)) in hints.iter().enumerate() {
             match options[..] {
                 [only] if index + 1 == hints.len() => {
-                    self.labelled("hint", &format!("{} ({only})", hint.text));
+                    self.labelled("hint", &format!("{advice} ({only})"));
                 }
-                _ => self.labelled("hint", hint.text),
+                _ => self.labelled("hint", advice),
             }
-            if let Some(command) = hint.command {
+            if let Some(command) = command {
                 self.lines.push(format!("  {}", one_line(command)));
             }
         }
@@ -236,8 +236,9 @@ mod tests {
 
     #[test]
     fn a_command_is_not_broken() {
-        let detail =
-            "cannot read my_file.csv: it is XML; hint: convert it:\n  a command that is long";
+        let detail = message!(
+            "cannot read my_file.csv: it is XML; hint: convert it:\n  a command that is long"
+        );
         assert_eq!(
             lines(Fault::malformed(detail), Some(22)),
             [

@@ -90,7 +90,7 @@ where
         .with_http()
         .build()
         .map_err(|error| {
-            Failure::misuse(format!(
+            Failure::misuse(message!(
                 "cannot export traces: {error}; hint: check the variables OTEL_EXPORTER_OTLP_*"
             ))
         })?;
@@ -132,7 +132,7 @@ fn check_protocol() -> Result<(), Failure> {
     };
     match value.as_str() {
         "" | "http/protobuf" => Ok(()),
-        _ => Err(Failure::misuse(format!(
+        _ => Err(Failure::misuse(message!(
             "cannot export traces: {name} is {value:?}; hint: use \"http/protobuf\", for which most collectors listen on port 4318"
         ))),
     }

@@ -8,6 +8,7 @@
 use std::{env, ffi::OsString, path::PathBuf};
 
 use clap::Command;
+use geoclaim_common::Message;
 
 use super::{home, names, variables::VariableChanges};
 use crate::failure::Failure;
@@ -66,8 +67,8 @@ fn load_file(program: &Command) -> Result<VariableChanges, Failure> {
     if let Some(text) = path.to_str() {
         path = home::expanded("--env-file", text)?.into();
     }
-    let cannot = |why: String| Failure::misuse(format!("cannot read {}: {why}", path.display()));
-    let text = std::fs::read_to_string(&path).map_err(|error| cannot(error.to_string()))?;
+    let cannot = |why: Message| Failure::misuse(message!("cannot read {}: {why}", path.display()));
+    let text = std::fs::read_to_string(&path).map_err(|error| cannot(message!("{error}")))?;
 
     // Editors on Windows begin a file with a byte order mark.
     for (name, mut value) in variables(text.trim_start_matches('\u{feff}')).map_err(cannot)? {
@@ -133,10 +134,10 @@ fn default_file() -> Option<PathBuf> {
 ///
 /// Values are literal, because they can be passwords: there are no escapes and no substitutions.
 /// Parsers of the dotenv format have both. An error never contains a part of the text.
-fn variables(text: &str) -> Result<Vec<(&str, String)>, String> {
+fn variables(text: &str) -> Result<Vec<(&str, String)>, Message> {
     let lines: Vec<&str> = text.lines().collect();
     if let Some(at) = lines.iter().position(|line| line.contains('\0')) {
-        return Err(format!("line {} has a NUL character", at + 1));
+        return Err(message!("line {} has a NUL character", at + 1));
     }
 
     let mut variables = Vec::new();
@@ -150,7 +151,7 @@ fn variables(text: &str) -> Result<Vec<(&str, String)>, String> {
         let (name, first) = line
             .split_once('=')
             .filter(|(name, _)| !name.trim().is_empty())
-            .ok_or_else(|| format!("line {read} has no NAME=value"))?;
+            .ok_or_else(|| message!("line {read} has no NAME=value"))?;
 
         let plain = if is_secret(name) {
             first.trim()
@@ -303,7 +304,7 @@ mod tests {
             ("a='1\n2'\n=secret", "line 3 has no NAME=value"),
             ("a=sec\0ret", "line 1 has a NUL character"),
         ] {
-            assert_eq!(variables(text).unwrap_err(), error);
+            assert_eq!(variables(text).unwrap_err().to_string(), error);
         }
     }
 

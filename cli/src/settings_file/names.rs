@@ -1,7 +1,7 @@
 //! Finds variables whose name begins with `GEOCLAIM_`, but which no command reads.
 
 use clap::Command;
-use geoclaim_common::message::unmarked;
+use geoclaim_common::Message;
 use strsim::levenshtein;
 
 use crate::args::{KAFKA_PROPERTIES, LISTEN_TOKEN, SINK_HEADERS};
@@ -17,7 +17,7 @@ const OTHERS: [&str; 5] = [
 
 /// What is wrong with the name of a variable.
 pub(super) struct UnknownName {
-    pub(super) advice: String,
+    pub(super) advice: Message,
     /// Whether it is like the name of a variable or an option, and so probably meant for geoclaim.
     pub(super) is_similar: bool,
 }
@@ -48,22 +48,20 @@ pub(super) fn unknown(program: &Command, name: &str) -> Option<UnknownName> {
         .any(|known| known.get_long() == Some(&option));
     // At a distance of 0, only the case of the letters is wrong.
     let advice = if is_option && distance > 0 {
-        Some(format!(
-            "hint: give --{option}, or write {option} into geoclaim.toml"
+        Some(message!(
+            "; hint: give --{option}, or write {option} into geoclaim.toml"
         ))
     } else if distance <= 1 + option.len() / 5 {
-        Some(format!("did you mean {nearest}?"))
+        Some(message!("; did you mean {nearest}?"))
     } else {
         None
     };
 
     Some(UnknownName {
         is_similar: advice.is_some(),
-        advice: format!(
-            "unknown variable {name}; {}",
-            advice
-                .as_deref()
-                .unwrap_or("--help names the variable of each option")
+        advice: message!(
+            "unknown variable {name}{}",
+            advice.unwrap_or_else(|| message!("; --help names the variable of each option"))
         ),
     })
 }
@@ -74,6 +72,6 @@ pub(crate) fn misspelled(program: &Command) -> Vec<String> {
     std::env::vars_os()
         .filter_map(|(name, _)| unknown(program, name.to_str()?))
         .filter(|name| name.is_similar)
-        .map(|name| unmarked(&name.advice))
+        .map(|name| name.advice.sentence())
         .collect()
 }

@@ -24,6 +24,7 @@ use std::{
 
 use clap::{Arg, ArgAction, Command, error::ErrorKind};
 use geoclaim::sink::SinkUrl;
+use geoclaim_common::Message;
 use geoclaim_consumer::areas::parse_typed;
 use strsim::levenshtein;
 use toml::{Table, Value};
@@ -103,7 +104,7 @@ impl SettingsFile {
     /// Reads a file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let cannot =
-            |why: String| Failure::misuse(format!("cannot read {}: {why}", path.display()));
+            |why: String| Failure::misuse(message!("cannot read {}: {why}", path.display()));
         let text = std::fs::read_to_string(path).map_err(|error| cannot(error.to_string()))?;
 
         // The message of the error has the line, and not its text, which could be a secret.
@@ -172,10 +173,10 @@ impl SettingsFile {
     }
 
     /// Returns the error with all mistakes of the file.
-    pub(crate) fn failure(&self, mistakes: &[String]) -> Failure {
-        let lines = mistakes.join("\n  ");
+    pub(crate) fn failure(&self, mistakes: &[Message]) -> Failure {
+        let lines = Message::joined(mistakes.to_vec(), "\n  ");
         let heading = format!("cannot use {}", self.path.display());
-        Failure::misuse(format!("{heading}:\n  {lines}")).listing(heading, mistakes)
+        Failure::misuse(message!("{heading}{}{lines}", ":\n  ")).listing(heading, mistakes)
     }
 
     /// Returns the settings that apply to a command. Those of its table come last, and replace the
@@ -216,7 +217,7 @@ impl SettingsFile {
     }
 
     /// Returns all mistakes of the file: unknown settings and invalid values.
-    pub(crate) fn mistakes(&self, program: &Command) -> Vec<String> {
+    pub(crate) fn mistakes(&self, program: &Command) -> Vec<Message> {
         let mut mistakes = Vec::new();
         for (key, value) in &self.table {
             if let Value::Table(table) = value {
@@ -227,7 +228,7 @@ impl SettingsFile {
                             .filter(|name| argument(command, name).is_none())
                             .map(|name| unknown(&format!("{key}.{name}"), name, [command])),
                     ),
-                    None => mistakes.push(format!("[{key}]: there is no such command")),
+                    None => mistakes.push(message!("[{key}]: there is no such command")),
                 }
             } else if visible_commands(program)
                 .all(|command| general_argument(command, key).is_none())
@@ -239,7 +240,7 @@ impl SettingsFile {
         for command in visible_commands(program) {
             for setting in self.settings(command) {
                 if let Some(why) = problem(command, &setting) {
-                    let mistake = format!("{}: {why}", setting.place);
+                    let mistake = message!("{}: {why}", setting.place);
                     // A general setting has the same mistake in each command.
                     if !mistakes.contains(&mistake) {
                         mistakes.push(mistake);
@@ -251,7 +252,7 @@ impl SettingsFile {
     }
 
     /// Returns a mistake for each file with areas that does not exist.
-    pub(crate) fn missing_areas(&self, program: &Command) -> Vec<String> {
+    pub(crate) fn missing_areas(&self, program: &Command) -> Vec<Message> {
         let mut mistakes = Vec::new();
         for setting in program
             .get_subcommands()
@@ -267,7 +268,7 @@ impl SettingsFile {
                 continue;
             }
 
-            let mistake = format!("{}: there is no file {file}", setting.place);
+            let mistake = message!("{}: there is no file {file}", setting.place);
             // A general setting belongs to several commands.
             if !mistakes.contains(&mistake) {
                 mistakes.push(mistake);
@@ -366,7 +367,11 @@ fn has_name(argument: &Arg, name: &str) -> bool {
 }
 
 /// Describes an unknown setting, with a similar name if there is one.
-fn unknown<'a>(place: &str, name: &str, commands: impl IntoIterator<Item = &'a Command>) -> String {
+fn unknown<'a>(
+    place: &str,
+    name: &str,
+    commands: impl IntoIterator<Item = &'a Command>,
+) -> Message {
     let nearest = commands
         .into_iter()
         .flat_map(Command::get_arguments)
@@ -375,9 +380,9 @@ fn unknown<'a>(place: &str, name: &str, commands: impl IntoIterator<Item = &'a C
         .min();
     match nearest {
         Some((distance, known)) if distance <= 1 + name.len() / 4 => {
-            format!("{place}: unknown setting; did you mean {known}?")
+            message!("{place}: unknown setting; did you mean {known}?")
         }
-        _ => format!("{place}: unknown setting; the names are those of the options in --help"),
+        _ => message!("{place}: unknown setting; the names are those of the options in --help"),
     }
 }
 
@@ -401,13 +406,13 @@ fn takes_value(argument: &Arg) -> bool {
 }
 
 /// Returns why a value is invalid, if it is. Parses it like an option.
-fn problem(command: &Command, setting: &FileSetting<'_>) -> Option<String> {
+fn problem(command: &Command, setting: &FileSetting<'_>) -> Option<Message> {
     let FileSetting {
         argument, value, ..
     } = setting;
     let is_flag = !takes_value(argument);
     if value.is_array() && !matches!(argument.get_action(), ArgAction::Append) {
-        return Some("expected one text or number, not a list".to_owned());
+        return Some("expected one text or number, not a list".into());
     }
     if is_flag != value.is_bool() {
         let expected = if is_flag {
@@ -415,7 +420,7 @@ fn problem(command: &Command, setting: &FileSetting<'_>) -> Option<String> {
         } else {
             "a text or a number"
         };
-        return Some(format!("expected {expected}"));
+        return Some(message!("expected {expected}"));
     }
 
     // The parser accepts any text for these options. A file with areas is read only by the command
@@ -426,7 +431,7 @@ fn problem(command: &Command, setting: &FileSetting<'_>) -> Option<String> {
             .map(|error| error.problem),
         (Some("sink"), Some(sink)) => {
             let checked = SinkUrl::from(sink).check();
-            checked.err().map(|fault| fault.message().to_owned())
+            checked.err().map(|fault| fault.message.without_settings())
         }
         _ => None,
     };
@@ -434,7 +439,7 @@ fn problem(command: &Command, setting: &FileSetting<'_>) -> Option<String> {
         return wrong;
     }
 
-    parser_problem(command, argument, value)
+    parser_problem(command, argument, value).map(Message::from)
 }
 
 /// Returns why the parser of an option refuses a value, if it does.
@@ -544,7 +549,11 @@ mod tests {
     fn all_mistakes_are_named_at_once() {
         let text = "tpoic = 'a'\n[consume]\nmemory-budgt = '1MB'\nmemory-budget = 'much'\nuntil-end = 'yes'\nconcurrency = -1\naoi = '5,45,11'\nsink = 'x.csv'\nreport = 'xml'\nspool = ['a', 'b']\n[consum]\nx = 1";
         let mistakes = file(text).mistakes(&program());
-        let has = |part: &str| mistakes.iter().any(|mistake| mistake.contains(part));
+        let has = |part: &str| {
+            mistakes
+                .iter()
+                .any(|mistake| mistake.to_string().contains(part))
+        };
 
         assert!(
             has("tpoic: unknown setting; did you mean topic?"),

@@ -168,9 +168,9 @@ pub(super) fn rename(members: &mut EnvelopeMembers<'_>) -> Result<(), Fault> {
         return Ok(());
     }
     if members.get("bbox").is_none() && members.get("cover").is_none() {
-        return Err(Fault::malformed(
-            "the CloudEvents event has no attribute bbox; hint: convert its topic with `geoclaim publish --from`",
-        ));
+        return Err(Fault::malformed(message!(
+            "the CloudEvents event has no attribute bbox; hint: convert its topic with `geoclaim publish --from`"
+        )));
     }
 
     let kind = members.remove("type").unwrap_or_default();

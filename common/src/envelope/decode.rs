@@ -72,7 +72,7 @@ pub(super) fn decode_members(
         .take_text("crs", "a string")?
         .map_or_else(|| DEFAULT_CRS.to_owned(), Cow::into_owned);
     if crs.len() > limits::CRS_BYTES {
-        return Err(Fault::malformed(format!(
+        return Err(Fault::malformed(message!(
             "crs has {} bytes; the maximum is {}",
             crs.len(),
             limits::CRS_BYTES
@@ -118,9 +118,9 @@ fn take_event_id(members: &mut EnvelopeMembers<'_>, value: &[u8]) -> Result<Stri
     if members.has("occurred_at") || members.has("version") {
         return Ok(format!("derived:{}", Digest::of(value)));
     }
-    Err(Fault::malformed(
-        "event_id is missing; hint: give each change an event_id, or at least occurred_at or version",
-    ))
+    Err(Fault::malformed(message!(
+        "event_id is missing; hint: give each change an event_id, or at least occurred_at or version"
+    )))
 }
 
 /// Removes a required id, checks it and returns it.
@@ -136,7 +136,7 @@ fn take_id(
             }
             _ => "",
         };
-        Fault::malformed(format!("{name} is missing{hint}"))
+        Fault::malformed(message!("{name} is missing{hint}"))
     })?;
     check_id(name, &text, max_bytes)?;
     Ok(text.into_owned())
@@ -173,7 +173,7 @@ fn take_bbox_and_cells(
                 .map_err(|error| Fault::malformed(error.to_string()))?,
         ),
         Some(numbers) => {
-            return Err(Fault::malformed(format!(
+            return Err(Fault::malformed(message!(
                 "bbox has {} numbers; expected 4",
                 numbers.len()
             )));
@@ -188,7 +188,7 @@ fn take_bbox_and_cells(
         (Some((covered, cells)), Some(bbox)) if covered == bbox => Ok((Some(bbox), cells)),
         (Some((covered, _)), Some(bbox)) => Err(Fault::new(
             FaultKind::Mismatch,
-            format!("cover and bbox differ: {covered} and {bbox}"),
+            message!("cover and bbox differ: {covered} and {bbox}"),
         )),
         // A newer publisher wrote this cover. The bbox is enough to process the record.
         (None, Some(bbox)) if cover::is_later(&text) => Ok((Some(bbox), None)),
@@ -208,7 +208,7 @@ fn take_content(
     for member in [InlineMember::Geometry, InlineMember::Geojson] {
         if let Some(raw) = members.remove(member.name()).filter(|raw| *raw != b"null") {
             if !raw.starts_with(b"{") {
-                return Err(Fault::malformed(format!(
+                return Err(Fault::malformed(message!(
                     "{} must be an object",
                     member.name()
                 )));
@@ -263,7 +263,7 @@ fn take_claim(members: &mut EnvelopeMembers<'_>) -> Result<Option<ClaimCheck>, F
                 ));
             }
             if key::parse(&body_key) != Some((digest, claim.encoding())) {
-                let detail = format!(
+                let detail = message!(
                     "body_key does not match body_sha256; expected {}",
                     claim.key()
                 );

@@ -126,7 +126,7 @@ impl<'a> EnvelopeMembers<'a> {
 }
 
 fn parse<T: DeserializeOwned>(raw: &[u8], name: &str, expected: &str) -> Result<T, Fault> {
-    serde_json::from_slice(raw).map_err(|_| Fault::malformed(format!("{name} must be {expected}")))
+    serde_json::from_slice(raw).map_err(|_| Fault::malformed(message!("{name} must be {expected}")))
 }
 
 /// Returns a name that two members have.
@@ -151,7 +151,7 @@ fn duplicate<'m>(members: &'m RawMembers<'_>) -> Option<&'m str> {
 }
 
 fn invalid(problem: &str) -> Fault {
-    Fault::malformed(format!("invalid envelope: {problem}"))
+    Fault::malformed(message!("invalid envelope: {problem}"))
 }
 
 fn scan_fault(error: ScanError) -> Fault {

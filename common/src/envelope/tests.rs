@@ -218,14 +218,18 @@ fn what_is_no_envelope_is_malformed_and_says_why() {
     for (value, message) in cases {
         let fault = fault(value);
         assert_eq!(fault.kind, FaultKind::Malformed, "{value}");
-        assert!(fault.detail.contains(message), "{value}: {fault}");
+        assert!(fault.to_string().contains(message), "{value}: {fault}");
     }
 }
 
 #[test]
 fn an_inline_body_is_only_read_when_the_caller_does_not_measure_it() {
     let value = r#"{"feature_id":"f","event_id":"e","geometry":{"type":"Point","name":"}\"{\\","coordinates":[1,,2]},"crs":"EPSG:4326"}"#;
-    assert!(fault(value).detail.contains("geometry: expected value"));
+    assert!(
+        fault(value)
+            .to_string()
+            .contains("geometry: expected value")
+    );
     let envelope = Envelope::decode_shared(&Bytes::from(value)).unwrap();
     let Content::Inline(inline) = envelope.content else {
         panic!("{:?}", envelope.content);
@@ -334,5 +338,5 @@ fn an_event_of_cloud_events_has_the_same_content() {
     }
     let foreign =
         r#"{"specversion":"1.0","id":"1","type":"create","subject":"collections/a","data":{}}"#;
-    assert!(fault(foreign).detail.contains("publish --from"));
+    assert!(fault(foreign).to_string().contains("publish --from"));
 }

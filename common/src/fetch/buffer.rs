@@ -168,9 +168,9 @@ impl BodyBuffer {
                         if fault.kind == FaultKind::Corrupt
                             && stored_digester.map(Digester::finish) == Some(encoded.digest) =>
                     {
-                        let detail = format!(
+                        let detail = message!(
                             "{}; the stored bytes are the declared ones, so the envelope is wrong",
-                            fault.detail
+                            fault.message
                         );
                         Fault::new(FaultKind::Mismatch, detail).caused_by(&fault)
                     }
@@ -196,7 +196,7 @@ impl Target {
     /// piece, and otherwise that of a corrupt body.
     fn decoding_fault(&mut self, claim: &ClaimCheck, error: &io::Error) -> Fault {
         self.fault.take().unwrap_or_else(|| {
-            let detail = format!("cannot decode {}: {error}", claim.key());
+            let detail = message!("cannot decode {}: {error}", claim.key());
             Fault::new(FaultKind::Corrupt, detail)
         })
     }

@@ -247,7 +247,7 @@ fn verify_table(
 }
 
 fn invalid(why: &str) -> Fault {
-    let detail = format!("cannot use the chunk table of the body: {why}");
+    let detail = message!("cannot use the chunk table of the body: {why}");
     Fault::new(FaultKind::Mismatch, detail)
 }
 
@@ -359,7 +359,7 @@ fn decode_frame(
 }
 
 fn damaged(error: impl Display) -> Fault {
-    let detail = format!("cannot use the chunks of the body: {error}");
+    let detail = message!("cannot use the chunks of the body: {error}");
     Fault::new(FaultKind::Corrupt, detail)
 }
 

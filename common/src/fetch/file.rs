@@ -46,7 +46,7 @@ pub(super) fn read_file(
         Bytes::from(bytes)
     } else {
         let mut bytes = huge_pages(length).map_err(|error| {
-            Fault::unavailable(format!("cannot reserve {length} bytes of memory: {error}"))
+            Fault::unavailable(message!("cannot reserve {length} bytes of memory: {error}"))
         })?;
         verifier = read_while_hashing(&mut file, &mut bytes, verifier, claim)?;
         Bytes::from_owner(bytes)
@@ -118,5 +118,5 @@ pub(super) fn read_full(
 }
 
 fn unreadable(claim: ClaimCheck, error: &io::Error) -> Fault {
-    Fault::unavailable(format!("cannot read {}: {error}", claim.key()))
+    Fault::unavailable(message!("cannot read {}: {error}", claim.key()))
 }

@@ -214,7 +214,7 @@ async fn get_range(
         let piece = piece?;
         pace.add(&piece);
         if bytes.len() + piece.len() > requested_bytes {
-            return Err(Fault::unavailable(format!(
+            return Err(Fault::unavailable(message!(
                 "cannot fetch {}: the store returned more bytes than requested",
                 claim.key()
             )));
@@ -261,7 +261,7 @@ fn check_length(result: &GetResult, claim: ClaimCheck) -> Result<(), Fault> {
     } else {
         FaultKind::Lengthened
     };
-    let detail = format!(
+    let detail = message!(
         "cannot fetch {}: it has {actual} bytes, but {declared} were declared",
         claim.key()
     );
@@ -269,5 +269,5 @@ fn check_length(result: &GetResult, claim: ClaimCheck) -> Result<(), Fault> {
 }
 
 fn task_failed(error: &impl std::fmt::Display) -> Fault {
-    Fault::unavailable(format!("cannot read body: {error}"))
+    Fault::unavailable(message!("cannot read body: {error}"))
 }

@@ -49,7 +49,7 @@ pub async fn fetch_patch(store: &Store, key: &Path, max_bytes: u64) -> Result<By
     let received = tokio::time::timeout(timeout, pace.watch(key, PATCH_SILENCE, receive));
     received.await.unwrap_or_else(|_| {
         let seconds = timeout.as_secs();
-        let detail = format!("cannot fetch {key}: timeout after {seconds} s");
+        let detail = message!("cannot fetch {key}: timeout after {seconds} s");
         Err(Fault::unavailable(detail))
     })
 }
@@ -58,7 +58,7 @@ fn check_length(key: &Path, length: u64, max_bytes: u64) -> Result<(), Fault> {
     if length <= max_bytes {
         return Ok(());
     }
-    let detail = format!("cannot fetch {key}: it is longer than the declared {max_bytes} bytes");
+    let detail = message!("cannot fetch {key}: it is longer than the declared {max_bytes} bytes");
     Err(Fault::new(FaultKind::Lengthened, detail))
 }
 
@@ -108,7 +108,7 @@ fn verified(result: Bytes, claim: ClaimCheck) -> Result<Body, Fault> {
         } else {
             format!("it gives {length} bytes, but the body has {}", claim.length)
         };
-        Fault::new(fault.kind, invalid(&why).detail)
+        Fault::new(fault.kind, invalid(&why).message)
     })
 }
 
@@ -132,7 +132,7 @@ fn buffer_of(length: u64) -> Result<Vec<u8>, Fault> {
     buffer
         .try_reserve_exact(usize::try_from(length).unwrap_or(usize::MAX))
         .map_err(|error| {
-            Fault::unavailable(format!("cannot reserve {length} bytes of memory: {error}"))
+            Fault::unavailable(message!("cannot reserve {length} bytes of memory: {error}"))
         })?;
     Ok(buffer)
 }
@@ -142,7 +142,10 @@ fn undecodable(code: zstd_safe::ErrorCode) -> Fault {
 }
 
 fn invalid(why: &str) -> Fault {
-    Fault::new(FaultKind::Corrupt, format!("cannot apply the patch: {why}"))
+    Fault::new(
+        FaultKind::Corrupt,
+        message!("cannot apply the patch: {why}"),
+    )
 }
 
 #[cfg(test)]
@@ -210,7 +213,7 @@ mod tests {
         ];
         for (patch, cause) in cases {
             let fault = apply_patch(&patch, &base, body.claim(), None).unwrap_err();
-            assert!(fault.detail.contains(cause), "{cause}: {fault}");
+            assert!(fault.to_string().contains(cause), "{cause}: {fault}");
         }
     }
 

@@ -7,7 +7,7 @@ use super::{
     OperandSource, fault_at,
 };
 use crate::{
-    Fault,
+    Fault, Message,
     schema::{ColumnType, SchemaColumn, no_such_column},
     values::{BinaryText, Cell, CellType, Column, parse_time},
 };
@@ -237,7 +237,7 @@ impl Binder<'_> {
     fn mismatch(&self, at: usize, operand: &Operand, other: &str) -> Fault {
         let (kind, advice) = operand.family().words();
         let name = operand.name();
-        let problem = format!("{name} is {kind}, and is compared with {other}; hint: {advice}");
+        let problem = message!("{name} is {kind}, and is compared with {other}; hint: {advice}");
         fault_at(self.text, at, &problem)
     }
 
@@ -254,7 +254,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    fn source_of(&self, name: &str, parts: &[String]) -> Result<OperandSource, String> {
+    fn source_of(&self, name: &str, parts: &[String]) -> Result<OperandSource, Message> {
         // A name with dots can be that of a column, or the path to a member of one.
         if let Some(column) = self.bind_column(vec![name.to_owned()])? {
             return Ok(OperandSource::Column(column));
@@ -266,7 +266,7 @@ impl Binder<'_> {
         match self.ids.iter().find(|id| id.name == name) {
             Some(id) => Ok(OperandSource::Id(id.kind != ColumnType::Text)),
             None if GEOMETRY_NAMES.contains(&name) => Ok(OperandSource::Geometry),
-            None => Err(format!(
+            None => Err(message!(
                 "{}; hint: correct the name, or write a text in single quotes",
                 no_such_column(name, self.columns)
             )),
@@ -274,7 +274,7 @@ impl Binder<'_> {
     }
 
     /// Returns `None` if no column has the first name of the path.
-    fn bind_column(&self, path: Vec<String>) -> Result<Option<BoundColumn>, String> {
+    fn bind_column(&self, path: Vec<String>) -> Result<Option<BoundColumn>, Message> {
         let Some(index) = self
             .columns
             .iter()
@@ -293,7 +293,7 @@ impl Binder<'_> {
 }
 
 /// Returns the type of a column, or of the member at the end of a path.
-fn member_type(column: &SchemaColumn, path: &[String]) -> Result<CellType, String> {
+fn member_type(column: &SchemaColumn, path: &[String]) -> Result<CellType, Message> {
     let mut kind = column.typed().kind;
     for (depth, name) in path.iter().enumerate().skip(1) {
         let outer = path[..depth].join(".");
@@ -314,7 +314,7 @@ fn member_type(column: &SchemaColumn, path: &[String]) -> Result<CellType, Strin
                 } else {
                     Family::of(&other).words().0
                 };
-                return Err(format!(
+                return Err(message!(
                     "the column {outer:?} is {description}, and has no members; hint: name the column alone"
                 ));
             }
@@ -323,13 +323,13 @@ fn member_type(column: &SchemaColumn, path: &[String]) -> Result<CellType, Strin
     Ok(kind)
 }
 
-fn no_such_member(outer: &str, name: &str, members: &[Column]) -> String {
+fn no_such_member(outer: &str, name: &str, members: &[Column]) -> Message {
     let names: Vec<&str> = members
         .iter()
         .take(20)
         .map(|member| &*member.name)
         .collect();
-    format!(
+    message!(
         "the column {outer:?} has no member {name:?}, but {}; hint: correct the name",
         names.join(", ")
     )

@@ -23,7 +23,7 @@ use self::{
     tokens::Backslashes,
 };
 use crate::{
-    Fault,
+    Fault, ToMessage,
     values::{BinaryText, Cell, CellType, JsonWriter, members},
 };
 
@@ -194,7 +194,7 @@ impl Operand {
             return Ok(());
         }
         let [value, other] = [value, other].map(|cell| JsonWriter::default().text(cell));
-        Err(Fault::malformed(format!(
+        Err(Fault::malformed(message!(
             "cannot filter the feature {:?}: {} has the value {value:.60}, which cannot be compared with {other:.60}; hint: ask the owner of the data for numbers such as 1234.5 and dates such as 2024-05-01, or exclude the value in the filter, with <>",
             row.id(),
             self.name()
@@ -297,7 +297,7 @@ fn is_like(mut text: &str, mut pattern: &[Wildcard]) -> bool {
 }
 
 /// Returns the error for a place in the text of a filter.
-fn fault_at(text: &str, at: usize, problem: &str) -> Fault {
+fn fault_at(text: &str, at: usize, problem: impl ToMessage) -> Fault {
     let excerpt: String = text[at..].chars().take(24).collect();
     let place = if excerpt.is_empty() {
         "at its end".to_owned()
@@ -307,7 +307,7 @@ fn fault_at(text: &str, at: usize, problem: &str) -> Fault {
             text[..at].chars().count() + 1
         )
     };
-    Fault::configuration(format!("cannot use the filter {place}: {problem}"))
+    Fault::configuration(message!("cannot use the filter {place}: {problem}"))
 }
 
 impl FromStr for FeatureFilter {

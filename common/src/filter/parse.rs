@@ -7,7 +7,7 @@ use super::{
     tokens::{Backslashes, Token, escaped, tokens, unescaped},
 };
 use crate::{
-    Fault,
+    Fault, ToMessage,
     values::{Cell, parse_time},
 };
 
@@ -32,7 +32,7 @@ pub(super) fn condition(text: &str, backslashes: Backslashes) -> Result<Conditio
     let condition = parser.any(0)?;
     match parser.peek() {
         Token::End => Ok(condition),
-        _ => Err(parser.fault_at_token("expected AND, OR or the end; hint: write a text in single quotes, and a name with spaces in double quotes")),
+        _ => Err(parser.fault_at_token(message!("expected AND, OR or the end; hint: write a text in single quotes, and a name with spaces in double quotes"))),
     }
 }
 
@@ -81,7 +81,7 @@ impl Parser<'_> {
         &self.tokens[self.next].1
     }
 
-    fn fault_at_token(&self, problem: &str) -> Fault {
+    fn fault_at_token(&self, problem: impl ToMessage) -> Fault {
         fault_at(self.text, self.tokens[self.next].0, problem)
     }
 
@@ -100,7 +100,7 @@ impl Parser<'_> {
         if self.takes(expected) {
             return Ok(());
         }
-        Err(self.fault_at_token(&format!("expected {expected:?}; hint: add it")))
+        Err(self.fault_at_token(message!("expected {expected:?}; hint: add it")))
     }
 
     /// Reads one item or more, with a separator between them.
@@ -131,7 +131,7 @@ impl Parser<'_> {
     /// Reads an operand of `AND`: a negation, a condition in parentheses, or a predicate.
     fn factor(&mut self, depth: usize) -> Result<Condition, Fault> {
         if depth > DEPTH {
-            return Err(self.fault_at_token(&format!(
+            return Err(self.fault_at_token(message!(
                 "it is nested deeper than {DEPTH} levels; hint: simplify it"
             )));
         }
@@ -184,7 +184,7 @@ impl Parser<'_> {
             Condition::Like(first.without_case(), self.pattern(true)?)
         } else if is_negated || is_value {
             return Err(self.fault_at_token(
-                "expected a comparison; hint: use =, <>, <, <=, >, >=, IN, LIKE, ILIKE, BETWEEN or IS NULL",
+                message!("expected a comparison; hint: use =, <>, <, <=, >, >=, IN, LIKE, ILIKE, BETWEEN or IS NULL"),
             ));
         } else {
             is_true(first)
@@ -203,7 +203,7 @@ impl Parser<'_> {
             self.expect("NULL")?;
             Condition::IsNull(operand)
         } else {
-            return Err(self.fault_at_token("expected TRUE or FALSE; hint: add it"));
+            return Err(self.fault_at_token(message!("expected TRUE or FALSE; hint: add it")));
         };
         Ok(negated(condition, is_negated))
     }
@@ -229,9 +229,9 @@ impl Parser<'_> {
             self.expect("(")?;
         }
         let Token::Text(text) = self.peek() else {
-            return Err(self.fault_at_token(
-                "expected a pattern; hint: write it in single quotes, such as 'Z%'",
-            ));
+            return Err(self.fault_at_token(message!(
+                "expected a pattern; hint: write it in single quotes, such as 'Z%'"
+            )));
         };
 
         let folds_case = ignores_case || is_wrapped;
@@ -244,9 +244,9 @@ impl Parser<'_> {
                 '_' => Wildcard::One,
                 '\\' => {
                     let next = letters.next().ok_or_else(|| {
-                        self.fault_at_token(
-                            "the pattern ends with a backslash; hint: write it twice",
-                        )
+                        self.fault_at_token(message!(
+                            "the pattern ends with a backslash; hint: write it twice"
+                        ))
                     })?;
                     exactly(escaped(next).unwrap_or(next))
                 }
@@ -295,17 +295,17 @@ impl Parser<'_> {
                     return self.time(name);
                 }
                 name if KEYWORDS.contains(&name) => {
-                    return Err(self.fault_at_token("expected a column or a value; hint: write a column with the name of a keyword in double quotes"));
+                    return Err(self.fault_at_token(message!("expected a column or a value; hint: write a column with the name of a keyword in double quotes")));
                 }
                 _ if is_call => {
-                    return Err(self.fault_at_token("this function is not supported; hint: use only DATE, TIMESTAMP and CASEI, and areas for places"));
+                    return Err(self.fault_at_token(message!("this function is not supported; hint: use only DATE, TIMESTAMP and CASEI, and areas for places")));
                 }
                 _ => OperandSource::Property(word.clone(), vec![word]),
             },
             Token::Symbol(_) | Token::End => {
-                return Err(self.fault_at_token(
-                    "expected a column or a value; hint: complete the comparison",
-                ));
+                return Err(self.fault_at_token(message!(
+                    "expected a column or a value; hint: complete the comparison"
+                )));
             }
         };
 
@@ -325,11 +325,17 @@ impl Parser<'_> {
 
         let checked = match (keyword, parsed) {
             ("DATE", Some(date @ Cell::Date(_))) => Ok(date),
-            ("DATE", _) => Err("that is no date; hint: write it like DATE('2024-05-01')"),
+            ("DATE", _) => Err(message!(
+                "that is no date; hint: write it like DATE('2024-05-01')"
+            )),
             ("TIME", Some(time @ Cell::Time(_))) => Ok(time),
-            ("TIME", _) => Err("that is no time of day; hint: write it like TIME '12:00:00'"),
+            ("TIME", _) => Err(message!(
+                "that is no time of day; hint: write it like TIME '12:00:00'"
+            )),
             (_, Some(time)) if time.instant().is_some() => Ok(time),
-            _ => Err("that is no time; hint: write it like TIMESTAMP('2024-05-01T12:00:00Z')"),
+            _ => Err(message!(
+                "that is no time; hint: write it like TIMESTAMP('2024-05-01T12:00:00Z')"
+            )),
         };
         let time = checked.map_err(|problem| self.fault_at_token(problem))?;
 

@@ -1,7 +1,7 @@
 //! Splits the text of a filter into tokens.
 
 use super::{fault_at, order::DecimalDigits};
-use crate::Fault;
+use crate::{Fault, Message};
 
 const SYMBOLS: [&str; 10] = ["<>", "!=", "<=", ">=", "=", "<", ">", "(", ")", ","];
 
@@ -40,7 +40,7 @@ pub(super) fn tokens(text: &str, backslashes: Backslashes) -> Result<Vec<(usize,
 }
 
 /// Takes the next token from the start of `rest`.
-fn take(rest: &mut &str, backslashes: Backslashes) -> Result<Token, &'static str> {
+fn take(rest: &mut &str, backslashes: Backslashes) -> Result<Token, Message> {
     if let Some(symbol) = SYMBOLS.into_iter().find(|symbol| rest.starts_with(symbol)) {
         *rest = &rest[symbol.len()..];
         return Ok(Token::Symbol(symbol));
@@ -54,7 +54,7 @@ fn take(rest: &mut &str, backslashes: Backslashes) -> Result<Token, &'static str
     take_name(rest)
 }
 
-fn take_number(rest: &mut &str) -> Result<Token, &'static str> {
+fn take_number(rest: &mut &str) -> Result<Token, Message> {
     let end = rest
         .char_indices()
         .find(|&(at, letter)| {
@@ -66,14 +66,14 @@ fn take_number(rest: &mut &str) -> Result<Token, &'static str> {
     *rest = after;
 
     if DecimalDigits::of(digits).is_none() {
-        return Err(
-            "that is no number; hint: write a text in single quotes, and a name that begins with a digit in double quotes",
-        );
+        return Err(message!(
+            "that is no number; hint: write a text in single quotes, and a name that begins with a digit in double quotes"
+        ));
     }
     Ok(Token::Number(digits.trim_start_matches('+').to_owned()))
 }
 
-fn take_name(rest: &mut &str) -> Result<Token, &'static str> {
+fn take_name(rest: &mut &str) -> Result<Token, Message> {
     let is_quoted = rest.starts_with('"');
     let mut parts = vec![part_of_name(rest)?];
     while let Some(after) = rest.strip_prefix('.') {
@@ -93,7 +93,7 @@ fn is_word_character(letter: char) -> bool {
         || !(letter.is_ascii() || letter.is_whitespace())
 }
 
-fn part_of_name(rest: &mut &str) -> Result<String, &'static str> {
+fn part_of_name(rest: &mut &str) -> Result<String, Message> {
     if rest.starts_with('"') {
         return quoted(rest, '"', Backslashes::Plain);
     }
@@ -103,22 +103,22 @@ fn part_of_name(rest: &mut &str) -> Result<String, &'static str> {
     let (word, after) = rest.split_at(end);
     *rest = after;
     match word {
-        "" => Err(
-            "expected a name, a value or a comparison; hint: write a name with other characters in double quotes",
-        ),
+        "" => Err(message!(
+            "expected a name, a value or a comparison; hint: write a name with other characters in double quotes"
+        )),
         _ => Ok(word.to_owned()),
     }
 }
 
 /// Takes text in quotes, in which two quotes stand for one. With `Backslashes::Escape`, a quote
 /// after an odd number of backslashes does not end the text either.
-fn quoted(rest: &mut &str, quote: char, backslashes: Backslashes) -> Result<String, &'static str> {
+fn quoted(rest: &mut &str, quote: char, backslashes: Backslashes) -> Result<String, Message> {
     let mut text = String::new();
     loop {
         // `rest` begins with the quote before the next piece.
-        let (piece, after_quote) = rest[1..]
-            .split_once(quote)
-            .ok_or("the quote is not closed; hint: write a quote within quotes twice")?;
+        let (piece, after_quote) = rest[1..].split_once(quote).ok_or(message!(
+            "the quote is not closed; hint: write a quote within quotes twice"
+        ))?;
         text += piece;
 
         let last_backslashes = piece.len() - piece.trim_end_matches('\\').len();

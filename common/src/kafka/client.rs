@@ -266,7 +266,7 @@ fn transient_fault<C: ConsumerContext>(
     error: &KafkaError,
 ) -> Result<Fault, Fault> {
     let fault = access.fault(error);
-    let detail = format!("cannot use topic {}: {}", access.topic, fault.detail);
+    let detail = message!("cannot use topic {}: {}", access.topic, fault.message);
     if is_unknown_topic(error) {
         if is_absent(client, access.topic) {
             return Err(topic_gone(access.topic));
@@ -312,7 +312,7 @@ pub(super) fn topic_metadata<'a>(
                 Code::TopicAuthorizationFailed => "the user has no access: ",
                 _ => "",
             };
-            let detail = format!("cannot use topic {topic}: {why}{}", fault.detail);
+            let detail = message!("cannot use topic {topic}: {why}{}", fault.message);
             Err(Fault::new(fault.kind, detail).caused_by(&fault))
         }
     }
@@ -320,21 +320,21 @@ pub(super) fn topic_metadata<'a>(
 
 /// Returns the error for a topic that a client uses, and that does not exist.
 pub(super) fn topic_gone(topic: &str) -> Fault {
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "cannot use topic {topic}: it does not exist, or was deleted; hint: check its name, or create it again"
     ))
 }
 
 /// Returns the error for records that a reader needs, and that the topic no longer has.
 pub(super) fn records_deleted(topic: &str) -> Fault {
-    Fault::unavailable(format!(
+    Fault::unavailable(message!(
         "cannot read topic {topic}: records were deleted before they were read; hint: try again"
     ))
 }
 
 /// Logs that a reader waits for a replica that is behind. Returns the error for too long a wait.
 pub(super) fn replica_behind(topic: &str, partition: i32, offset: i64, end: i64) -> Fault {
-    let fault = Fault::unavailable(format!(
+    let fault = Fault::unavailable(message!(
         "cannot read partition {partition} of topic {topic} up to offset {end}: the replica that answers is behind, at {offset}; hint: check the replicas, or remove the property client.rack"
     ));
     telemetry::minor_failure("reach the end of a partition", &fault);

@@ -32,7 +32,7 @@ use super::{
     reach::BrokerReach,
     security,
 };
-use crate::{Fault, FaultKind, clock::Stopwatch};
+use crate::{Fault, FaultKind, Message, clock::Stopwatch};
 
 /// Maximum time for one connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,11 +59,11 @@ pub(super) type MetadataClient = BaseConsumer<KafkaErrorLog>;
 pub(super) struct KafkaErrorLog {
     config: ClientConfig,
     reach: BrokerReach,
-    reason: OnceLock<String>,
+    reason: OnceLock<Message>,
     /// Probable reason, from the first closed connection.
-    guess: OnceLock<&'static str>,
+    guess: OnceLock<Message>,
     /// Why the broker or the token server cannot serve a login now.
-    outage: OnceLock<String>,
+    outage: OnceLock<Message>,
     /// Result of the probe of the brokers. All threads that wait for this client share one probe.
     probe: OnceLock<Result<(), Fault>>,
     /// Whether a broker has responded. The other fields can then describe a failure that is over.
@@ -205,7 +205,7 @@ fn first_metadata(
 ) -> Result<Metadata, Fault> {
     let log = client.context();
     let cannot_connect =
-        |why: &str| format!("cannot connect to Kafka at {}: {why}", settings.brokers);
+        |why: &Message| message!("cannot connect to Kafka at {}: {why}", settings.brokers);
     let started = Stopwatch::start();
     let mut timeout = FIRST_TIMEOUT;
     // For a running job, `login_check` decides when a refusal has lasted too long.
@@ -238,7 +238,7 @@ fn first_metadata(
                 probe_brokers(settings)?;
                 if is_starting && security::lacks_tls(&log.config) {
                     return Err(Fault::configuration(cannot_connect(
-                        "the broker demands TLS on this port; hint: set security.protocol to SSL or SASL_SSL",
+                        &message!("the broker demands TLS on this port; hint: set security.protocol to SSL or SASL_SSL"),
                     )));
                 }
                 Ok(())
@@ -263,7 +263,7 @@ fn first_metadata(
                 .reason
                 .get()
                 .or(log.outage.get())
-                .unwrap_or(&fault.detail);
+                .unwrap_or(&fault.message);
             return Err(Fault::new(fault.kind, cannot_connect(why)));
         }
     }
@@ -286,7 +286,7 @@ fn probe_brokers(settings: &KafkaSettings) -> Result<(), Fault> {
                 .into_iter()
                 .find_map(Result::err)
                 .map_or_else(String::new, |error| error.to_string());
-            return Err(Fault::unavailable(format!(
+            return Err(Fault::unavailable(message!(
                 "cannot reach a broker at {}: {reason}; hint: check the address, and that the broker runs",
                 settings.brokers
             )));
@@ -335,6 +335,6 @@ mod tests {
         )))
         .unwrap();
         let fault = probe_brokers(&KafkaSettings::new("127.0.0.1:1")).unwrap_err();
-        assert!(fault.detail.contains("refused"), "{fault}");
+        assert!(fault.to_string().contains("refused"), "{fault}");
     }
 }

@@ -101,7 +101,7 @@ fn read_extent(
         }
     }
 
-    Err(Fault::unavailable(format!(
+    Err(Fault::unavailable(message!(
         "cannot read the offsets of topic {topic}: it was recreated meanwhile; hint: try again"
     )))
 }

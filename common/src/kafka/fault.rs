@@ -2,7 +2,7 @@
 
 use rdkafka::{error::KafkaError, types::RDKafkaErrorCode as Code};
 
-use crate::{Fault, FaultKind};
+use crate::{Fault, FaultKind, Message};
 
 /// Use of a topic, from which an authorization error names the missing permission and its resource.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +51,7 @@ impl<'a> TopicAccess<'a> {
             }
             _ => return fault_of(error),
         };
-        Fault::configuration(format!("{}; hint: {advice}", text_of(error)))
+        Fault::configuration(message!("{}; hint: {advice}", text_of(error)))
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) fn code_of(error: &KafkaError) -> Option<Code> {
 pub(super) fn fault_of(error: &KafkaError) -> Fault {
     let code = code_of(error);
     if let Some(remedy) = code.and_then(remedy_for) {
-        return Fault::configuration(format!("{}; {remedy}", text_of(error)));
+        return Fault::configuration(message!("{}{remedy}", text_of(error)));
     }
 
     let kind = match error {
@@ -83,7 +83,7 @@ pub(super) fn fault_of(error: &KafkaError) -> Fault {
 
 /// Returns a fault that names the action which `cause` has prevented.
 pub(super) fn cannot(action: &str, cause: &Fault) -> Fault {
-    Fault::new(cause.kind, format!("cannot {action}: {cause}")).caused_by(cause)
+    Fault::new(cause.kind, message!("cannot {action}: {cause}")).caused_by(cause)
 }
 
 impl From<KafkaError> for Fault {
@@ -96,43 +96,59 @@ impl From<KafkaError> for Fault {
 /// Properties whose values are safe to print and help to explain an error.
 const PUBLIC_PROPERTIES: [&str; 3] = ["security.protocol", "sasl.mechanism", "sasl.mechanisms"];
 
-/// Returns what to do about a refusal that no retry can cure.
-fn remedy_for(code: Code) -> Option<&'static str> {
+/// Returns the end of the message for a refusal that no retry can cure: what to do about it.
+fn remedy_for(code: Code) -> Option<Message> {
     Some(match code {
-        Code::TopicAuthorizationFailed => "hint: grant Describe, and Read or Write, for this topic",
-        Code::GroupAuthorizationFailed => "hint: grant Read for this consumer group",
-        Code::TransactionalIdAuthorizationFailed => "hint: grant Write for this transactional id",
-        Code::ClusterAuthorizationFailed => "hint: grant IdempotentWrite for the cluster",
+        Code::TopicAuthorizationFailed => {
+            message!("; hint: grant Describe, and Read or Write, for this topic")
+        }
+        Code::GroupAuthorizationFailed => message!("; hint: grant Read for this consumer group"),
+        Code::TransactionalIdAuthorizationFailed => {
+            message!("; hint: grant Write for this transactional id")
+        }
+        Code::ClusterAuthorizationFailed => {
+            message!("; hint: grant IdempotentWrite for the cluster")
+        }
 
         Code::InvalidSessionTimeout => {
-            "hint: set session.timeout.ms between the broker's group.min.session.timeout.ms and group.max.session.timeout.ms"
+            message!(
+                "; hint: set session.timeout.ms between the broker's group.min.session.timeout.ms and group.max.session.timeout.ms"
+            )
         }
         Code::InvalidTransactionTimeout => {
-            "hint: lower transaction.timeout.ms, which is 60000 by default, or raise the broker's transaction.max.timeout.ms"
+            message!(
+                "; hint: lower transaction.timeout.ms, which is 60000 by default, or raise the broker's transaction.max.timeout.ms"
+            )
         }
-        Code::InvalidGroupId => "hint: choose another name for the consumer group",
+        Code::InvalidGroupId => message!("; hint: choose another name for the consumer group"),
         Code::InconsistentGroupProtocol => {
-            "other programs use this consumer group; hint: choose another"
+            message!("; other programs use this consumer group; hint: choose another")
         }
-        Code::FencedInstanceId => "hint: give each member its own group.instance.id",
+        Code::FencedInstanceId => message!("; hint: give each member its own group.instance.id"),
 
-        Code::UnsupportedCompressionType => "hint: set compression.type to one that the broker has",
-        Code::MessageBatchTooLarge => "hint: lower batch.size, or raise the topic's segment.bytes",
-        Code::InvalidTimestamp => "hint: correct the clock of this machine",
-        Code::InvalidTopic => {
-            "hint: use up to 249 letters, digits and the signs . _ - for its name"
+        Code::UnsupportedCompressionType => {
+            message!("; hint: set compression.type to one that the broker has")
         }
-        Code::InvalidPartitions => "hint: use a number of partitions that the cluster allows",
+        Code::MessageBatchTooLarge => {
+            message!("; hint: lower batch.size, or raise the topic's segment.bytes")
+        }
+        Code::InvalidTimestamp => message!("; hint: correct the clock of this machine"),
+        Code::InvalidTopic => {
+            message!("; hint: use up to 249 letters, digits and the signs . _ - for its name")
+        }
+        Code::InvalidPartitions => {
+            message!("; hint: use a number of partitions that the cluster allows")
+        }
         Code::InvalidRequiredAcks
         | Code::UnsupportedVersion
         | Code::UnsupportedForMessageFormat => {
-            "hint: use a broker that has idempotent producers and transactions"
+            message!("; hint: use a broker that has idempotent producers and transactions")
         }
 
         Code::SaslAuthenticationFailed
         | Code::UnsupportedSASLMechanism
         | Code::IllegalSASLState
-        | Code::DelegationTokenExpired => "hint: check the properties sasl.*",
+        | Code::DelegationTokenExpired => message!("; hint: check the properties sasl.*"),
         _ => return None,
     })
 }
@@ -206,16 +222,18 @@ mod tests {
         ] {
             let fault = fault_of(&KafkaError::MessageConsumption(code));
             assert_eq!(fault.kind, FaultKind::Configuration);
-            assert!(fault.detail.contains(right), "{fault}");
+            assert!(fault.to_string().contains(right), "{fault}");
         }
         let other = fault_of(&KafkaError::MessageConsumption(Code::NetworkException));
-        assert!(!other.detail.contains("grant"), "{other}");
+        assert!(!other.to_string().contains("grant"), "{other}");
     }
 
     fn refusal_of(name: &str, value: &str) -> String {
         let mut settings = KafkaSettings::new("localhost:1");
         settings.properties.set(name, value);
-        KafkaWriter::open(&settings, "t", 1_000).unwrap_err().detail
+        KafkaWriter::open(&settings, "t", 1_000)
+            .unwrap_err()
+            .to_string()
     }
 
     #[tokio::test]

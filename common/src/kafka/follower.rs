@@ -152,7 +152,7 @@ impl Follower {
         }
 
         if !self.wait_until_stable(&ends, LONGEST_TRANSACTION)? {
-            return Err(Fault::unavailable(format!(
+            return Err(Fault::unavailable(message!(
                 "cannot read topic {}: a transaction stays open; hint: end its producer, or wait until it times out",
                 self.topic
             )));

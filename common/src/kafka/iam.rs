@@ -65,16 +65,16 @@ fn region_of_environment() -> Option<String> {
 
 /// Checks that a client can sign tokens, if it needs them.
 pub(super) fn validate(brokers: &str, properties: &KafkaProperties) -> Result<(), Fault> {
-    let cannot = |why| Fault::configuration(format!("cannot use {MECHANISM}: {why}"));
+    let cannot = |why| Fault::configuration(message!("cannot use {MECHANISM}: {why}"));
     if !is_used(properties) {
         Ok(())
     } else if !cfg!(feature = "msk") {
-        let why = "it is not compiled in; hint: build with the Cargo feature msk";
+        let why = message!("it is not compiled in; hint: build with the Cargo feature msk");
         Err(cannot(why).about(Setting::CargoFeatures))
     } else if region(brokers).is_none() {
-        Err(cannot(
-            "the names of the brokers have no region; hint: set AWS_REGION",
-        ))
+        Err(cannot(message!(
+            "the names of the brokers have no region; hint: set AWS_REGION"
+        )))
     } else {
         Ok(())
     }
@@ -102,8 +102,8 @@ pub(super) fn token(config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> 
         return Err("sasl.oauthbearer.method is not oidc".into());
     };
     token.map_err(|fault| match fault.kind {
-        FaultKind::Unavailable => format!("{UNAVAILABLE}{fault}").into(),
-        _ => format!("{REFUSED}{fault}").into(),
+        FaultKind::Unavailable => message!("{UNAVAILABLE}{fault}").into(),
+        _ => message!("{REFUSED}{fault}").into(),
     })
 }
 

@@ -32,7 +32,7 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(240);
 const REUSE_TIME: Duration = Duration::from_secs(30);
 
 fn cannot_sign(error: impl Display) -> Fault {
-    Fault::configuration(format!("cannot sign a token for MSK: {error}"))
+    Fault::configuration(message!("cannot sign a token for MSK: {error}"))
 }
 
 /// Returns a new token for the clusters of a region. Blocks.

@@ -48,8 +48,7 @@ pub async fn refused_logins(settings: KafkaSettings) -> Fault {
                 });
                 *refused += since_trial.elapsed();
                 if *refused > refusal_time {
-                    return fault.adding(&format!(
-                        "hint: each login has been refused for {limit}, and only a restart reads a changed secret"
+                    return fault.advising(message!("each login has been refused for {limit}, and only a restart reads a changed secret"
                     ));
                 }
             }

@@ -119,7 +119,7 @@ fn start_tending(pool: Weak<ClientPool>) -> Result<mpsc::Sender<()>, Fault> {
                 pool.tend(IDLE_TIME);
             }
         })
-        .map_err(|error| Fault::unavailable(format!("cannot start a thread: {error}")))?;
+        .map_err(|error| Fault::unavailable(message!("cannot start a thread: {error}")))?;
     Ok(sender)
 }
 

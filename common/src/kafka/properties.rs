@@ -4,19 +4,10 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use secrecy::{ExposeSecret as _, SecretString};
 
-use crate::Fault;
+use crate::{Fault, Setting};
 
 /// Properties that callers cannot set, each with the reason.
 pub(crate) const REFUSED_PROPERTIES: &[(&str, &str)] = &[
-    (
-        "bootstrap.servers",
-        "name the brokers directly (setting `brokers`)",
-    ),
-    (
-        "metadata.broker.list",
-        "name the brokers directly (setting `brokers`)",
-    ),
-    ("group.id", "name the group directly (setting `group`)"),
     (
         "enable.idempotence",
         "without it, a retry could write a record twice or out of order",
@@ -52,16 +43,32 @@ pub(crate) const REFUSED_PROPERTIES: &[(&str, &str)] = &[
         "records of aborted transactions must stay hidden",
     ),
     (
-        "enable.partition.eof",
-        "let the consumer stop at the end instead (setting `until_end`)",
-    ),
-    (
         "partition.assignment.strategy",
         "all members of a group must use one strategy",
     ),
     (
         "group.protocol",
         "all members of a group must use one protocol",
+    ),
+];
+
+/// Properties that callers cannot set, each with the advice and the setting that replace it.
+pub(crate) const REPLACED_PROPERTIES: [(&str, &str, Setting); 4] = [
+    (
+        "bootstrap.servers",
+        "name the brokers directly",
+        Setting::Brokers,
+    ),
+    (
+        "metadata.broker.list",
+        "name the brokers directly",
+        Setting::Brokers,
+    ),
+    ("group.id", "name the group directly", Setting::Group),
+    (
+        "enable.partition.eof",
+        "let the consumer stop at the end instead",
+        Setting::UntilEnd,
     ),
 ];
 
@@ -136,7 +143,7 @@ impl KafkaProperties {
                 continue;
             }
             let Some((name, value)) = line.split_once('=') else {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot read Kafka properties: line {} has no \"=\"; hint: write NAME=VALUE",
                     index + 1
                 )));
@@ -152,7 +159,7 @@ impl KafkaProperties {
     /// [`crate::FaultKind::Configuration`]: the file cannot be read.
     pub fn read(file: &Path) -> Result<Self, Fault> {
         let text = fs::read_to_string(file).map_err(|error| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot read Kafka properties from {}: {error}",
                 file.display()
             ))
@@ -189,16 +196,23 @@ impl KafkaProperties {
     /// Checks that no property is refused, and that none is for Java clients.
     pub(super) fn validate(&self) -> Result<(), Fault> {
         if let Some((name, why)) = self.first_set_of(REFUSED_PROPERTIES) {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot set property {name}: {why}"
             )));
         }
 
+        let is_set = |name: &str| self.0.contains_key(name);
+        if let Some((name, advice, setting)) =
+            REPLACED_PROPERTIES.iter().find(|(name, ..)| is_set(name))
+        {
+            let fault = Fault::configuration(message!("cannot set property {name}: {advice}"));
+            return Err(fault.about(*setting));
+        }
         if let Some((name, mut instead)) = self.first_set_of(JAVA_PROPERTIES) {
             if self.get(name).is_some_and(|value| value.contains(".msk.")) {
                 instead = "for Amazon MSK, set only sasl.mechanism=AWS_MSK_IAM";
             }
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot set property {name}: only Java clients have it; hint: {instead}"
             )));
         }
@@ -206,7 +220,7 @@ impl KafkaProperties {
         if let Some(name) = self.0.keys().find(|name| needs_mechanism(name))
             && self.get("sasl.mechanism").is_none()
         {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot use {name} without a mechanism; hint: set sasl.mechanism to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
             )));
         }
@@ -264,8 +278,8 @@ mod tests {
             "{shown}"
         );
         let fault = KafkaProperties::parse("\nhunter2").unwrap_err();
-        assert!(fault.detail.contains("line 2"), "{fault}");
-        assert!(!fault.detail.contains("hunter2"), "{fault}");
+        assert!(fault.to_string().contains("line 2"), "{fault}");
+        assert!(!fault.to_string().contains("hunter2"), "{fault}");
     }
 
     #[test]
@@ -280,10 +294,10 @@ mod tests {
     fn properties_of_java_clients_are_refused_with_the_right_ones() {
         let properties = KafkaProperties::from([("sasl.jaas.config", "x")]);
         let fault = properties.validate().unwrap_err();
-        assert!(fault.detail.contains("sasl.username"), "{fault}");
+        assert!(fault.to_string().contains("sasl.username"), "{fault}");
         let handler = "software.amazon.msk.auth.iam.IAMClientCallbackHandler";
         let properties = KafkaProperties::from([("sasl.client.callback.handler.class", handler)]);
         let fault = properties.validate().unwrap_err();
-        assert!(fault.detail.contains("AWS_MSK_IAM"), "{fault}");
+        assert!(fault.to_string().contains("AWS_MSK_IAM"), "{fault}");
     }
 }

@@ -92,7 +92,7 @@ fn read(
     })?;
 
     if !is_stopped && partition_count(&client, topic)? != partitions {
-        return Err(Fault::unavailable(format!(
+        return Err(Fault::unavailable(message!(
             "cannot read all of topic {topic}: partitions were added during the read; hint: read it again"
         )));
     }
@@ -120,7 +120,7 @@ pub fn readable_partitions(settings: &KafkaSettings, topic: &str) -> Result<usiz
             return Ok(count);
         };
         if waiting.elapsed() >= REQUEST_TIMEOUT {
-            return Err(Fault::unavailable(format!(
+            return Err(Fault::unavailable(message!(
                 "cannot read partition {partition} of topic {topic}: it has no leader; hint: check that the brokers with its replicas run"
             )));
         }

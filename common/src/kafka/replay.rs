@@ -121,13 +121,13 @@ fn at_offsets(
     for (partition, offset) in offsets {
         let Some(Range { start, end }) = bounds.get(partition) else {
             let count = bounds.len();
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot replay topic {topic}: it has no partition {partition}; its {count} partitions are numbered from 0"
             )));
         };
         if !(start..=end).contains(&offset) {
             let what = format!("cannot replay partition {partition} of topic {topic}");
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "{what} from offset {offset}: it has offsets {start} to {end}"
             )));
         }

@@ -20,7 +20,7 @@ use super::{
     offsets::watermarks,
     unreadable::{self, UnreadableRecords},
 };
-use crate::{Fault, FaultKind, clock::Stopwatch, message::unmarked};
+use crate::{Fault, FaultKind, clock::Stopwatch};
 
 /// Maximum wait of one poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -194,8 +194,10 @@ impl OffsetScan<'_> {
     /// Returns the error for partitions that sent neither a record nor their end.
     fn stuck(&self, cause: Option<Fault>) -> Fault {
         let partitions: Vec<_> = self.unread.keys().map(i32::to_string).collect();
-        let cause = cause.map_or(String::new(), |fault| unmarked(&format!(" ({fault})")));
-        Fault::unavailable(format!(
+        let cause = cause.map_or(String::new(), |fault| {
+            format!(" ({})", fault.message.sentence())
+        });
+        Fault::unavailable(message!(
             "cannot read partition {} of topic {}: no record and no end for {} s{cause}; hint: check that the brokers run",
             partitions.join(", "),
             self.topic,

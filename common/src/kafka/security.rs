@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use crate::{Message, ToMessage};
 use openssl::{
     ssl::{SslConnector, SslMethod, SslStream, SslVerifyMode},
     x509::X509VerifyResult,
@@ -61,39 +62,41 @@ const TOO_MANY_CONNECTS: &str = "Too many connects";
 
 /// Messages of librdkafka after the broker has closed the connection. A broker that is just
 /// starting does the same.
-const GUESSES: &[(&str, &str)] = &[
+const GUESSES: &[(&str, &str, &str)] = &[
     (
         "connecting to a PLAINTEXT",
-        "the broker does not use TLS on this port; hint: use its port for TLS, or set security.protocol",
+        "the broker does not use TLS on this port",
+        "use its port for TLS, or set security.protocol",
     ),
     (
         "incorrect security.protocol",
-        "the broker closes the connection; hint: if it demands TLS or a password, set security.protocol and sasl.mechanism",
+        "the broker closes the connection",
+        "if it demands TLS or a password, set security.protocol and sasl.mechanism",
     ),
 ];
 
 /// Returns the probable reason why a broker closes the connections, with what to do. It counts only
 /// if it stays the same for a while, and a broker [is serving](is_serving).
-pub(super) fn guess(message: &str) -> Option<&'static str> {
-    let (_, reason) = GUESSES.iter().find(|(words, _)| message.contains(words))?;
-    Some(reason)
+pub(super) fn guess(message: &str) -> Option<Message> {
+    let (_, cause, hint) = GUESSES.iter().find(|(words, ..)| message.contains(words))?;
+    Some(message!("{cause}; hint: {hint}"))
 }
 
 /// Returns the reason why a connection failed, with what to do, for a message of librdkafka.
 ///
 /// Returns `None` if the message is not about security. Then a later attempt can succeed.
-pub(super) fn explain(message: &str, config: &ClientConfig) -> Option<String> {
+pub(super) fn explain(message: &str, config: &ClientConfig) -> Option<Message> {
     if let Some((_, why)) = message.split_once(NO_TOKEN) {
         let why = why.trim();
         if let Some(why) = why.strip_prefix(iam::REFUSED) {
-            return Some(why.to_owned());
+            return Some(why.to_message());
         }
         let advice = if why.contains("certificate") {
             "if the token server has a private CA, name its PEM file in https.ca.location"
         } else {
             "check the properties sasl.oauthbearer.*"
         };
-        return Some(format!("there is no OAuth token: {why}; hint: {advice}"));
+        return Some(message!("there is no OAuth token: {why}; hint: {advice}"));
     }
     // "Local" marks an error of the client, such as a connection that broke meanwhile.
     if message.contains("Local: ") || message.contains(TOO_MANY_CONNECTS) {
@@ -101,7 +104,7 @@ pub(super) fn explain(message: &str, config: &ClientConfig) -> Option<String> {
     }
 
     if let Some(mechanisms) = detail_after(message, "supported mechanisms: ") {
-        return Some(format!(
+        return Some(message!(
             "the broker does not have this SASL mechanism; hint: set sasl.mechanism to one of {mechanisms}"
         ));
     }
@@ -109,16 +112,18 @@ pub(super) fn explain(message: &str, config: &ClientConfig) -> Option<String> {
         return Some(refused_certificate(message, config));
     }
     if message.contains(TLS_ALERT) {
-        return Some("the broker refuses the client certificate; hint: set ssl.certificate.location and ssl.key.location to one that it accepts".to_owned());
+        return Some(message!(
+            "the broker refuses the client certificate; hint: set ssl.certificate.location and ssl.key.location to one that it accepts"
+        ));
     }
 
     let why = detail_after(message, "SASL authentication error: ")?;
     if why.contains("invalid credentials") {
-        return Some(format!(
+        return Some(message!(
             "the broker refuses the user or the password: {why}; hint: check sasl.username and sasl.password"
         ));
     }
-    Some(format!(
+    Some(message!(
         "the broker refuses the authentication: {why}; hint: check the properties sasl.*"
     ))
 }
@@ -134,14 +139,14 @@ pub(super) const NO_TOKEN: &str = "Failed to acquire SASL OAUTHBEARER token: ";
 
 /// Returns why there is no login, if a message of librdkafka says that the broker is busy, or that the
 /// server of the tokens is down or busy.
-pub(super) fn login_outage(message: &str) -> Option<String> {
+pub(super) fn login_outage(message: &str) -> Option<Message> {
     if message.contains(TOO_MANY_CONNECTS) {
-        return Some(format!(
+        return Some(message!(
             "the broker answers {TOO_MANY_CONNECTS:?}; hint: try again, and start fewer jobs at once"
         ));
     }
     if let Some((_, why)) = message.split_once(iam::UNAVAILABLE) {
-        return Some(why.to_owned());
+        return Some(why.to_message());
     }
 
     // The message ends with the HTTP status in brackets, or with -1 if there was no response.
@@ -155,13 +160,15 @@ pub(super) fn login_outage(message: &str) -> Option<String> {
         _ => false,
     };
     is_transient.then(|| {
-        format!("the server of the OAuth tokens does not give one: {why}; hint: check that it runs")
+        message!(
+            "the server of the OAuth tokens does not give one: {why}; hint: check that it runs"
+        )
     })
 }
 
 /// Returns why the certificate of a broker is refused. librdkafka does not say it, so this repeats
 /// the handshake.
-fn refused_certificate(message: &str, config: &ClientConfig) -> String {
+fn refused_certificate(message: &str, config: &ClientConfig) -> Message {
     let address = message
         .split_once("ssl://")
         .and_then(|(_, rest)| rest.split_once('/'))
@@ -175,7 +182,7 @@ fn refused_certificate(message: &str, config: &ClientConfig) -> String {
         }
         _ => "set ssl.ca.location to the certificate of its authority",
     };
-    format!("the certificate of the broker is refused: {why}; hint: {advice}")
+    message!("the certificate of the broker is refused: {why}; hint: {advice}")
 }
 
 /// Returns whether the client does not use TLS, but the port of the broker requires it. The broker
@@ -271,7 +278,9 @@ mod tests {
         let refused = "SASL authentication error: Access denied (after 3ms in state AUTH_REQ)";
         let reason = explain(refused, &config).unwrap();
         assert!(
-            reason.contains("authentication: Access denied; hint"),
+            reason
+                .to_string()
+                .contains("authentication: Access denied; hint"),
             "{reason}"
         );
 
@@ -299,6 +308,6 @@ mod tests {
         let unknown =
             format!("{NO_TOKEN}SSL certificate problem: unable to get local issuer certificate");
         let reason = explain(&unknown, &ClientConfig::new()).unwrap();
-        assert!(reason.contains("https.ca.location"), "{reason}");
+        assert!(reason.to_string().contains("https.ca.location"), "{reason}");
     }
 }

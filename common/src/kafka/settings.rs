@@ -83,9 +83,10 @@ impl KafkaSettings {
     /// [`crate::FaultKind::Configuration`]: names the property and the reason.
     pub fn validate(&self) -> Result<(), Fault> {
         if self.brokers.trim().is_empty() {
-            return Err(
-                Fault::configuration("cannot connect to Kafka: the list of brokers is empty; hint: name one as HOST:PORT").about(Setting::Brokers)
-            );
+            return Err(Fault::configuration(message!(
+                "cannot connect to Kafka: the list of brokers is empty; hint: name one as HOST:PORT"
+            ))
+            .about(Setting::Brokers));
         }
         self.properties.validate()?;
         iam::validate(&self.brokers, &self.properties)
@@ -107,7 +108,7 @@ impl KafkaSettings {
             Ok(milliseconds) if milliseconds > 0 => {
                 Ok(Duration::from_secs(milliseconds.div_ceil(1_000)))
             }
-            _ => Err(Fault::configuration(format!(
+            _ => Err(Fault::configuration(message!(
                 "cannot use message.timeout.ms={given}: a delivery needs a timeout; hint: set a number of milliseconds, such as 120000"
             ))),
         }
@@ -433,7 +434,10 @@ impl KafkaSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::{closing::wait_for_closed_clients, properties::REFUSED_PROPERTIES};
+    use crate::kafka::{
+        closing::wait_for_closed_clients,
+        properties::{REFUSED_PROPERTIES, REPLACED_PROPERTIES},
+    };
 
     fn with(name: &str, value: &str) -> KafkaSettings {
         KafkaSettings {
@@ -444,12 +448,17 @@ mod tests {
 
     #[test]
     fn a_property_that_would_break_a_promise_is_refused_and_others_pass_through() {
-        for (name, _) in REFUSED_PROPERTIES {
+        let replaced = REPLACED_PROPERTIES.map(|(name, ..)| name);
+        for name in REFUSED_PROPERTIES
+            .iter()
+            .map(|(name, _)| *name)
+            .chain(replaced)
+        {
             assert!(
                 with(name, "x")
                     .validate()
                     .unwrap_err()
-                    .detail
+                    .to_string()
                     .contains(name)
             );
         }

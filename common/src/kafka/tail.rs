@@ -175,7 +175,7 @@ pub fn read_record(
             PollResult::Nothing | PollResult::Unreadable | PollResult::Transient(_) => {}
         }
     }
-    Err(Fault::unavailable(format!(
+    Err(Fault::unavailable(message!(
         "cannot read offset {offset} of partition {partition} of topic {topic}: no answer for {} s",
         REQUEST_TIMEOUT.as_secs()
     )))

@@ -29,7 +29,7 @@ pub(super) fn complete(config: &mut ClientConfig) {
 /// Returns the token in the file with this URL. Blocks.
 pub(super) fn read(url: &str) -> Result<OAuthToken, Fault> {
     let cannot = |cause: String| {
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "cannot read a token from {url}: {cause}; hint: name its file in {ENDPOINT}, as file:///PATH"
         ))
     };
@@ -70,6 +70,6 @@ mod tests {
     #[test]
     fn an_empty_file_is_refused() {
         let fault = token_in("\n").unwrap_err();
-        assert!(fault.detail.contains("is empty"), "{fault}");
+        assert!(fault.to_string().contains("is empty"), "{fault}");
     }
 }

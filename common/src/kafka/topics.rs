@@ -18,7 +18,7 @@ use super::{
     fault::{TopicAccess, cannot},
     native::{self, TopicSettings},
 };
-use crate::{Fault, FaultKind, clock::Stopwatch, message::unmarked, telemetry};
+use crate::{Fault, FaultKind, clock::Stopwatch, telemetry};
 
 /// Time in which all brokers learn of a new topic, as librdkafka assumes it.
 const PROPAGATION_TIME: Duration = Duration::from_secs(30);
@@ -92,7 +92,7 @@ pub fn facts_of_existing(settings: &KafkaSettings, topic: &str) -> Result<TopicF
 
 /// Returns the error for a topic that does not exist.
 pub(super) fn topic_missing(settings: &KafkaSettings, topic: &str) -> Fault {
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "cannot read topic {topic}: it does not exist at {}; hint: check its name",
         settings.brokers
     ))
@@ -293,7 +293,7 @@ pub fn ensure_topic(
         }
         std::thread::sleep(RETRY_PAUSE);
     }
-    Err(Fault::unavailable(format!(
+    Err(Fault::unavailable(message!(
         "cannot see the new topic {name} after {} s; hint: try again",
         PROPAGATION_TIME.as_secs()
     )))
@@ -329,7 +329,7 @@ fn create_topic(
 
     let mut fault = TopicAccess::to("Create", name).fault(&KafkaError::AdminOp(code));
     if let Some(reason) = reason {
-        fault.detail = format!("the broker says {:?}: {}", unmarked(&reason), fault.detail);
+        fault.message = message!("the broker says {reason:?}: {fault}");
     }
     let fault = match code {
         // Another topic has as many replicas, so brokers are down.
@@ -337,9 +337,9 @@ fn create_topic(
             fault.with_kind(FaultKind::Unavailable)
         }
         Code::InvalidRequest => fault.with_kind(FaultKind::Configuration),
-        Code::UnsupportedFeature => Fault::configuration(
-            "the broker has no request CreateTopics; hint: create the topic with the tools of its provider",
-        ),
+        Code::UnsupportedFeature => Fault::configuration(message!(
+            "the broker has no request CreateTopics; hint: create the topic with the tools of its provider"
+        )),
         _ => fault,
     };
     Err(cannot_create(name, topic, &fault))
@@ -357,5 +357,5 @@ fn cannot_create(name: &str, topic: &NewTopic, cause: &Fault) -> Fault {
         .iter()
         .map(|(name, value)| format!("{name}={value}"))
         .collect();
-    fault.adding(&format!("the topic needs {}", pairs.join(", ")))
+    fault.adding(message!("the topic needs {}", pairs.join(", ")))
 }

@@ -64,7 +64,7 @@ pub fn delete_records(
                     code @ (Code::UnsupportedFeature
                     | Code::UnsupportedVersion
                     | Code::PolicyViolation),
-                ) => Ok(Err(Fault::configuration(format!(
+                ) => Ok(Err(Fault::configuration(message!(
                     "the broker refuses DeleteRecords ({code}); hint: give the topic a finite retention.ms, so that the broker deletes them, and sweep much more often than that"
                 )))),
                 response => response.map(Ok).map_err(KafkaError::AdminOp),

@@ -44,7 +44,7 @@ impl UnreadableRecords {
             last,
             problem,
         } = self;
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "cannot read offsets {first} to {last} of partition {partition} of topic {topic}: {problem}"
         ))
     }
@@ -218,7 +218,7 @@ impl Finder {
             "offset {offset} of partition {partition} of topic {}",
             self.topic
         );
-        Err(Fault::unavailable(format!(
+        Err(Fault::unavailable(message!(
             "cannot read {what}: no answer for {} s; hint: if its batch exceeds the limit of {} bytes, raise receive.message.max.bytes",
             REQUEST_TIMEOUT.as_secs(),
             self.receive_bytes

@@ -503,7 +503,7 @@ impl ProducerTask {
 
         self.rebuilds += 1;
         if self.rebuilds > MAX_REBUILDS {
-            let detail = format!(
+            let detail = message!(
                 "cannot write records: the Kafka producer failed {MAX_REBUILDS} times in a row: {cause}"
             );
             return Err(Fault::new(FaultKind::Unavailable, detail));

@@ -65,9 +65,10 @@ impl Lease {
 
     /// Returns the fault for a lease that is lost.
     pub fn lost(&self) -> Fault {
-        let detail = format!(
+        let detail = message!(
             "cannot continue job {}: its lease with fencing token {} is lost",
-            self.job, self.fencing_token
+            self.job,
+            self.fencing_token
         );
         Fault::new(FaultKind::Fenced, detail)
     }

@@ -108,7 +108,7 @@ impl StoreLeases {
             .await
             .map_err(|failure| match failure.fault.kind {
                 FaultKind::TooLarge => {
-                    Fault::configuration(format!("invalid lease object: {failure}")).into()
+                    Fault::configuration(message!("invalid lease object: {failure}")).into()
                 }
                 _ => failure,
             })?;
@@ -247,7 +247,7 @@ impl Leases for StoreLeases {
                 None => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         }
-        Err(Fault::unavailable(format!(
+        Err(Fault::unavailable(message!(
             "cannot commit job {}: the store reports a conflict but has no object; hint: retry later",
             lease.job
         )))

@@ -1,116 +1,311 @@
-//! The form of an error message: `cannot ACTION OBJECT: CAUSE; hint: WHAT TO DO`.
+//! The message of an error or a problem, as a value: `cannot ACTION OBJECT: CAUSE; hint: WHAT TO DO`.
 //!
-//! Each further cause follows [`FURTHER_CAUSE`], and each hint [`HINT`]. A hint can end with a colon,
-//! and a command in an indented line; the next hint then follows [`HINT_LINE`]. These marks only lay
-//! out the text. A front end either takes the message [apart](MessageParts), or shows it [`unmarked`].
-//!
-//! Text in double quotes is that of a user, such as a feature id, and has no meaning for the form.
-//! The words of a server that are not quoted pass through [`escape_marks`].
+//! [`message!`](crate::message!) creates a [`Message`]. It keeps its action, causes, hints and
+//! settings apart until a front end prints it, so no code has to search or edit a text. It also
+//! knows which words are geoclaim's own, and which are values of a user or a server.
 
 mod parts;
-
-pub use parts::{MessageHint, MessageParts, NOTHING_SENT};
-
-/// Mark between two causes.
-pub const FURTHER_CAUSE: &str = "; also: ";
-
-/// Mark before a hint.
-pub const HINT: &str = "; hint: ";
-
-/// Mark before a hint that follows a command, which must end its line to be copied.
-pub const HINT_LINE: &str = "\nhint: ";
-
-/// Returns a message as a plain sentence, for a place where its parts get no lines of their own.
-pub fn unmarked(message: &str) -> String {
-    let text = split(message, FURTHER_CAUSE).join("; and ");
-    let text = split(&text, HINT).join("; ");
-    split(&text, HINT_LINE).join("\n")
-}
-
-/// Returns the words of a server so that they add no cause and no hint to a message.
-pub fn escape_marks(words: &str) -> String {
-    words
-        .replace(HINT, ", hint: ")
-        .replace(FURTHER_CAUSE, ", also: ")
-}
-
-/// Splits a text at each mark that is not in quotes. There is at least one piece.
-fn split<'a>(text: &'a str, mark: &str) -> Vec<&'a str> {
-    let mut pieces = Vec::new();
-    let mut start = 0;
-    for piece in blank_quoted(text).split(mark) {
-        pieces.push(&text[start..start + piece.len()]);
-        start += piece.len() + mark.len();
-    }
-    pieces
-}
-
-/// Returns a message with `_` for each byte between double quotes, so that all offsets stay valid.
-pub fn blank_quoted(message: &str) -> String {
-    let mut blanked = String::with_capacity(message.len());
-    let mut rest = message;
-    while let Some((before, quoted)) = rest.split_once('"') {
-        let Some(length) = quoted_length(quoted) else {
-            break;
-        };
-        blanked += &format!("{before}\"{}\"", "_".repeat(length));
-        rest = &quoted[length + 1..];
-    }
-    blanked + rest
-}
-
-/// Returns the number of bytes before the closing quote; `None` if there is none.
-fn quoted_length(text: &str) -> Option<usize> {
-    let mut is_escaped = false;
-    text.bytes().position(|byte| {
-        let is_end = byte == b'"' && !is_escaped;
-        is_escaped = byte == b'\\' && !is_escaped;
-        is_end
-    })
-}
-
-/// Returns the action and the cause of a message, so that other advice can follow them.
-pub fn without_advice(message: &str) -> &str {
-    split(message, HINT)[0]
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Fault, Setting};
+mod tests;
+mod text;
 
-    #[test]
-    fn a_plain_sentence_has_marks_only_in_quotes() {
-        assert_eq!(
-            unmarked("a; also: \"b; hint: c\"; hint: run:\n  d\nhint: or e"),
-            "a; and \"b; hint: c\"; run:\n  d\nor e"
-        );
+use std::{borrow::Cow, fmt, mem};
+
+use serde::{Deserialize, Serialize};
+
+use crate::Setting;
+
+#[doc(hidden)]
+pub use parts::{Argument, MessagePart, TextArgument};
+
+/// Outcome of a refused input. It follows the last cause.
+const NOTHING_SENT: &str = "nothing was sent";
+
+/// The words between advice and the command that it introduces.
+const BEFORE_COMMAND: &str = ":\n  ";
+
+/// What has failed, why, and what can be done about it.
+///
+/// `Display` gives all of it as one text, with `; hint: ` before each hint, and the names of the
+/// settings at its end.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Message(Box<MessageContent>);
+
+/// A message, a fault or a text. A text becomes one foreign cause, whatever it says.
+pub trait ToMessage {
+    /// Returns the value as a message.
+    fn to_message(&self) -> Message;
+}
+
+/// It is boxed, because each `Result` of the libraries has the size of a message.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct MessageContent {
+    /// What has failed, such as `cannot push the input`.
+    action: Option<Phrase>,
+    earlier_causes: Vec<Phrase>,
+    last_cause: Phrase,
+    is_nothing_sent: bool,
+    hints: Vec<MessageHint>,
+    settings: Vec<Setting>,
+}
+
+/// A part of a message. Its borrowed pieces are geoclaim's own words, and the others are foreign.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Phrase(Vec<Cow<'static, str>>);
+
+impl fmt::Display for Phrase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|piece| f.write_str(piece))
+    }
+}
+
+/// One thing to do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MessageHint {
+    /// The advice, without the colon before a command.
+    pub advice: Phrase,
+    /// Command to copy.
+    pub command: Option<Phrase>,
+}
+
+impl Message {
+    /// Joins the parts that the macro has found in its template.
+    #[doc(hidden)]
+    pub fn of<const N: usize>(parts: [MessagePart; N]) -> Self {
+        Self::of_parts(&mut parts.into_iter())
     }
 
-    #[test]
-    fn a_fault_marks_its_advice_but_not_in_a_log() {
-        let fault = Fault::malformed("a").about(Setting::Store).adding("b");
-        let fault = fault.offering("or c").advising("d").offering("or e");
-        assert_eq!(fault.message(), "a; b; hint: or c; hint: d; or e");
-        assert_eq!(
-            fault.one_line(),
-            Setting::Store.after("a; b; or c; d; or e")
-        );
+    /// It is not generic, so that it is compiled once.
+    fn of_parts(parts: &mut dyn Iterator<Item = MessagePart>) -> Self {
+        let mut content = MessageContent::default();
+        parts.for_each(|part| content.push(part));
+        Self(Box::new(content))
     }
 
-    #[test]
-    fn a_semicolon_in_a_name_begins_no_advice() {
-        for cause in [
-            "cannot read a;b.csv: it is empty",
-            r#"cannot read "ä; hint: b": it is empty"#,
-            r#"cannot read "a\"; hint: b\\": it is empty"#,
-            r#"cannot read 5".csv: it is empty"#,
-        ] {
-            assert_eq!(
-                without_advice(&format!("{cause}; hint: check it; hint: retry")),
-                cause
-            );
-            assert_eq!(without_advice(cause), cause);
+    /// Creates the message of an action that has failed for each of these causes.
+    #[doc(hidden)]
+    pub fn of_causes(action: &str, causes: Vec<Self>) -> Self {
+        let mut causes = causes.into_iter();
+        let first = message!("{action}: {}", causes.next().unwrap_or_default());
+        causes.fold(first, |earlier, next| message!("{earlier}; also: {next}"))
+    }
+
+    /// Returns messages one after the other, with a separator between them.
+    #[doc(hidden)]
+    pub fn joined(messages: Vec<Self>, separator: &str) -> Self {
+        let joined = messages
+            .into_iter()
+            .reduce(|earlier, next| message!("{earlier}{separator}{next}"));
+        joined.unwrap_or_default()
+    }
+
+    /// Returns what has failed, if the message says that apart from its causes.
+    pub fn action(&self) -> Option<&Phrase> {
+        self.0.action.as_ref()
+    }
+
+    /// Returns why it has failed. There is at least one cause.
+    pub fn causes(&self) -> impl Iterator<Item = &Phrase> {
+        self.0.earlier_causes.iter().chain([&self.0.last_cause])
+    }
+
+    /// Returns what the failure has left behind, if the message says that.
+    pub fn outcome(&self) -> Option<&'static str> {
+        self.0.is_nothing_sent.then_some(NOTHING_SENT)
+    }
+
+    /// Returns what can be done.
+    pub fn hints(&self) -> &[MessageHint] {
+        &self.0.hints
+    }
+
+    /// Returns the settings whose change can remove the problem.
+    pub fn settings(&self) -> &[Setting] {
+        &self.0.settings
+    }
+
+    /// Names a setting whose change can remove the problem.
+    #[must_use]
+    pub fn about(mut self, setting: Setting) -> Self {
+        self.0.add_setting(setting);
+        self
+    }
+
+    /// Says that the failure has left the topic or the dataset as it was.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_nothing_sent(mut self) -> Self {
+        self.0.is_nothing_sent = true;
+        self
+    }
+
+    /// Replaces the action.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_action(mut self, action: Self) -> Self {
+        self.0.action = Some(action.0.last_cause);
+        self
+    }
+
+    /// Returns the causes alone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_action(mut self) -> Self {
+        self.0.action = None;
+        self
+    }
+
+    /// Replaces the hints.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_hints(mut self, hints: Vec<MessageHint>) -> Self {
+        self.0.hints = hints;
+        self
+    }
+
+    /// Returns the message without its settings.
+    #[doc(hidden)]
+    pub fn without_settings(&self) -> Self {
+        let mut message = self.clone();
+        message.0.settings.clear();
+        message
+    }
+
+    /// Returns the message without its hints and settings, so that other advice can follow.
+    #[doc(hidden)]
+    pub fn statement(&self) -> Self {
+        self.without_settings().with_hints(Vec::new())
+    }
+
+    /// Replaces a value in all foreign text, such as a secret or the path of a temporary file.
+    #[doc(hidden)]
+    pub fn replace_value(&mut self, value: &str, shown: &str) {
+        let content = &mut *self.0;
+        let causes = content
+            .earlier_causes
+            .iter_mut()
+            .chain([&mut content.last_cause]);
+        let hints = content
+            .hints
+            .iter_mut()
+            .flat_map(|hint| hint.command.iter_mut().chain([&mut hint.advice]));
+        for phrase in content.action.iter_mut().chain(causes).chain(hints) {
+            for piece in &mut phrase.0 {
+                if let Cow::Owned(foreign) = piece {
+                    *foreign = foreign.replace(value, shown);
+                }
+            }
         }
+    }
+
+    /// Returns all parts as JSON, so that the message can pass through a stream of text. The form is
+    /// never stored.
+    #[doc(hidden)]
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(&self.0).unwrap_or_default()
+    }
+
+    /// Reads what [`Self::to_json`] has written.
+    #[doc(hidden)]
+    pub fn from_json(json: &[u8]) -> Option<Self> {
+        serde_json::from_slice(json).ok().map(Self)
+    }
+
+    /// Returns the words of the causes and hints that come from a user, a server or the system.
+    #[doc(hidden)]
+    pub fn foreign_words(&self) -> impl Iterator<Item = &str> {
+        let phrases = self
+            .causes()
+            .chain(self.hints().iter().map(|hint| &hint.advice));
+        let pieces = phrases.flat_map(|phrase| &phrase.0);
+        pieces
+            .filter(|piece| matches!(piece, Cow::Owned(_)))
+            .map(|piece| &**piece)
+    }
+}
+
+impl MessageContent {
+    /// Returns the phrase that further words continue.
+    fn end(&mut self) -> &mut Vec<Cow<'static, str>> {
+        match self.hints.last_mut() {
+            Some(hint) => &mut hint.command.as_mut().unwrap_or(&mut hint.advice).0,
+            None => &mut self.last_cause.0,
+        }
+    }
+
+    fn push(&mut self, part: MessagePart) {
+        match part {
+            MessagePart::Words(words) => self.end().push(words.into()),
+            MessagePart::Value(value) => self.end().push(value.into()),
+            MessagePart::Phrase(phrase) => {
+                for piece in phrase.0 {
+                    match piece {
+                        Cow::Borrowed(BEFORE_COMMAND) => self.push(MessagePart::Command),
+                        piece => self.end().push(piece),
+                    }
+                }
+            }
+            MessagePart::Message(inner) => self.append(*inner.0),
+            MessagePart::Hint => self.hints.push(MessageHint::default()),
+            MessagePart::FurtherCause => self.earlier_causes.push(mem::take(&mut self.last_cause)),
+            MessagePart::Colon => {
+                if self.action.is_none() && self.earlier_causes.is_empty() && self.hints.is_empty()
+                {
+                    self.action = Some(mem::take(&mut self.last_cause));
+                } else {
+                    self.end().push(": ".into());
+                }
+            }
+            MessagePart::Command => match self.hints.last_mut() {
+                Some(hint) if hint.command.is_none() => hint.command = Some(Phrase::default()),
+                // The words can still become the hint of another message.
+                _ => self.end().push(BEFORE_COMMAND.into()),
+            },
+        }
+    }
+
+    /// Continues this message with another, as if the two had one template. Only the causes of a
+    /// further cause differ: they go before all hints.
+    fn append(&mut self, inner: Self) {
+        let is_further_cause = !self.earlier_causes.is_empty() && self.last_cause.0.is_empty();
+        let earlier_hints = if is_further_cause {
+            mem::take(&mut self.hints)
+        } else {
+            Vec::new()
+        };
+        if let Some(action) = inner.action {
+            self.push(MessagePart::Phrase(action));
+            self.push(MessagePart::Colon);
+        }
+        for cause in inner.earlier_causes {
+            self.push(MessagePart::Phrase(cause));
+            self.push(MessagePart::FurtherCause);
+        }
+        self.push(MessagePart::Phrase(inner.last_cause));
+
+        self.is_nothing_sent |= inner.is_nothing_sent;
+        self.hints
+            .extend(inner.hints.into_iter().chain(earlier_hints));
+        for setting in inner.settings {
+            self.add_setting(setting);
+        }
+    }
+
+    fn add_setting(&mut self, setting: Setting) {
+        if !self.settings.contains(&setting) {
+            self.settings.push(setting);
+        }
+    }
+}
+
+impl From<String> for Message {
+    fn from(cause: String) -> Self {
+        Self::of([MessagePart::Value(cause)])
+    }
+}
+
+impl From<&str> for Message {
+    fn from(cause: &str) -> Self {
+        cause.to_owned().into()
     }
 }

@@ -1,136 +1,146 @@
-//! Takes a message apart, so that a front end can give each cause and each hint a line.
+//! What the macro `message!` expands to.
 
-use super::{FURTHER_CAUSE, HINT, HINT_LINE, split};
+use std::{borrow::Cow, fmt::Display, io};
 
-/// Outcome of a refused push. It follows the last cause.
-pub const NOTHING_SENT: &str = "nothing was sent";
+use geoclaim_geometry::{
+    geojson::{ScanError, ScanRemedy},
+    wkb::WkbError,
+};
 
-/// Text between advice and the command that it introduces.
-const COMMAND: &str = ":\n  ";
+use super::{Message, Phrase, ToMessage};
+use crate::{Fault, Setting};
 
-/// One thing to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MessageHint<'a> {
-    /// The advice. It ends with a colon if a command follows.
-    pub text: &'a str,
-    /// Command to copy.
-    pub command: Option<&'a str>,
+/// A piece of a template, or the value of one of its arguments.
+pub enum MessagePart {
+    /// Words of the template.
+    Words(&'static str),
+    /// The text of an argument.
+    Value(String),
+    /// An argument that is a part of another message.
+    Phrase(Phrase),
+    /// An argument that has a message of its own.
+    Message(Message),
+    /// The first one ends the action.
+    Colon,
+    /// Begins another cause.
+    FurtherCause,
+    /// Begins a hint.
+    Hint,
+    /// Begins the command of a hint.
+    Command,
 }
 
-impl<'a> MessageHint<'a> {
-    fn of(hint: &'a str) -> Self {
-        match hint.find(COMMAND) {
-            Some(colon) => Self {
-                text: &hint[..=colon],
-                command: Some(&hint[colon + COMMAND.len()..]),
-            },
-            None => Self {
-                text: hint,
-                command: None,
-            },
-        }
+/// An argument of the macro.
+///
+/// Rust prefers an inherent method to that of a trait. So `part` keeps the message of a value that
+/// has one, and takes the text of any other.
+pub struct Argument<'a, T: ?Sized>(pub &'a T);
+
+impl<T: ToMessage + ?Sized> Argument<'_, T> {
+    /// Returns the message of the argument.
+    pub fn part(self) -> MessagePart {
+        MessagePart::Message(self.0.to_message())
     }
 }
 
-/// The parts of a message without its settings. Each is a piece of the message, as it is there.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MessageParts<'a> {
-    /// All that comes before the advice.
-    pub statement: &'a str,
-    /// What has failed, such as `cannot push the input`. Empty if the message does not say it apart.
-    pub action: &'a str,
-    /// Why it has failed. There is at least one.
-    pub causes: Vec<&'a str>,
-    /// What the failure has left behind.
-    pub outcome: Option<&'a str>,
-    /// What to do.
-    pub hints: Vec<MessageHint<'a>>,
+/// An [`Argument`] without a message.
+pub trait TextArgument {
+    /// Returns the text of the argument.
+    fn part(self) -> MessagePart;
 }
 
-impl<'a> MessageParts<'a> {
-    /// Takes a message apart at its marks.
-    pub fn of(message: &'a str) -> Self {
-        let mut advice = split(message, HINT);
-        let statement = advice.remove(0);
-        let (action, rest) = match split(statement, ": ")[..] {
-            [action, _, ..] if action.starts_with("cannot ") => {
-                (action, &statement[action.len() + 2..])
+impl<T: Display + ?Sized> TextArgument for Argument<'_, T> {
+    fn part(self) -> MessagePart {
+        MessagePart::Value(self.0.to_string())
+    }
+}
+
+impl<T: ToMessage + ?Sized> ToMessage for &T {
+    fn to_message(&self) -> Message {
+        (**self).to_message()
+    }
+}
+
+impl ToMessage for Message {
+    fn to_message(&self) -> Message {
+        self.clone()
+    }
+}
+
+impl ToMessage for Phrase {
+    fn to_message(&self) -> Message {
+        Message::of([MessagePart::Phrase(self.clone())])
+    }
+}
+
+impl ToMessage for str {
+    fn to_message(&self) -> Message {
+        self.into()
+    }
+}
+
+impl ToMessage for String {
+    fn to_message(&self) -> Message {
+        self.clone().into()
+    }
+}
+
+impl ToMessage for Cow<'_, str> {
+    fn to_message(&self) -> Message {
+        self.to_string().into()
+    }
+}
+
+/// A reader of geoclaim can give its message through the traits of `std::io`.
+impl ToMessage for io::Error {
+    fn to_message(&self) -> Message {
+        let inner = self.get_ref();
+        let message = inner.and_then(|inner| inner.downcast_ref::<Message>());
+        let of_fault = inner.and_then(|inner| Some(&inner.downcast_ref::<Fault>()?.message));
+        message
+            .or(of_fault)
+            .map_or_else(|| self.to_string().into(), Message::clone)
+    }
+}
+
+impl From<WkbError> for Message {
+    fn from(error: WkbError) -> Self {
+        error.to_string().into()
+    }
+}
+
+impl ToMessage for ScanError {
+    fn to_message(&self) -> Message {
+        Message::of_scan(self, &format!(" (at byte {})", self.at))
+    }
+}
+
+impl Message {
+    /// Returns the problem of an invalid body, then `place`, and then its remedy.
+    #[doc(hidden)]
+    pub fn of_scan(error: &ScanError, place: &str) -> Self {
+        let problem = &error.problem;
+        match &error.remedy {
+            None => message!("{problem}{place}"),
+            Some(ScanRemedy::EmptyFeatures) => {
+                message!("{problem}{place}; hint: if it has none, write \"features\": []")
             }
-            _ => ("", statement),
-        };
-
-        let before_outcome = rest
-            .strip_suffix(NOTHING_SENT)
-            .and_then(|before| before.strip_suffix("; "));
-        let (causes, outcome) = match before_outcome {
-            Some(causes) => (causes, Some(NOTHING_SENT)),
-            None => (rest, None),
-        };
-        let hints = advice.into_iter().flat_map(|hint| split(hint, HINT_LINE));
-        Self {
-            statement,
-            action,
-            causes: split(causes, FURTHER_CAUSE),
-            outcome,
-            hints: hints.map(MessageHint::of).collect(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::message::escape_marks;
-
-    fn texts<'a>(parts: &MessageParts<'a>) -> Vec<&'a str> {
-        parts.hints.iter().map(|hint| hint.text).collect()
-    }
-
-    #[test]
-    fn causes_outcome_and_hints_are_apart() {
-        let message = "cannot push ä: one, and more; also: two; nothing was sent; hint: check it; it is old; or not; hint: if so, stop";
-        let parts = MessageParts::of(message);
-        assert_eq!(parts.action, "cannot push ä");
-        assert_eq!(parts.causes, ["one, and more", "two"]);
-        assert_eq!(parts.outcome, Some(NOTHING_SENT));
-        assert_eq!(
-            texts(&parts),
-            ["check it; it is old; or not", "if so, stop"]
-        );
-    }
-
-    #[test]
-    fn a_command_is_whole() {
-        let message = "cannot read a: it is XML; hint: convert it:\n  a; check b\nhint: or give c";
-        let parts = MessageParts::of(message);
-        assert_eq!(texts(&parts), ["convert it:", "or give c"]);
-        assert_eq!(parts.hints[0].command, Some("a; check b"));
-    }
-
-    #[test]
-    fn data_is_no_boundary() {
-        for statement in [
-            "cannot read a; check b.csv: it is empty",
-            r#"cannot read a: the id "b; also: c; hint: d" is taken"#,
-            "cannot read a: the server says (no (1); try later)",
-            "cannot read a: no such layer; it has: b",
-            "cannot read a: ö; and b; do not use\nhint: c.gpkg is empty",
-            &format!(
-                "cannot read a: {}",
-                escape_marks("b; also: c; hint: hint: d")
-            ),
-        ] {
-            let message = format!("{statement}; hint: name \"it\"");
-            let parts = MessageParts::of(&message);
-            assert_eq!((parts.statement, parts.causes.len()), (statement, 1));
-            assert_eq!(texts(&parts), ["name \"it\""]);
-        }
-    }
-
-    #[test]
-    fn any_text_has_one_cause_at_least() {
-        for message in ["", ";", "; ", "\n", "cannot : ", HINT, "\"", ":\n  "] {
-            assert_eq!(MessageParts::of(message).causes.len(), 1);
+            Some(ScanRemedy::DeclareProjection) => message!(
+                "{problem}: for projected coordinates, declare their reference system as EPSG:n{place}"
+            )
+            .about(Setting::Crs),
+            Some(ScanRemedy::IgnoreCrs) => message!(
+                "{problem}{place}; hint: remove it, or ignore it if the coordinates are in WGS 84"
+            )
+            .about(Setting::IgnoreCrs),
+            Some(ScanRemedy::DeclareCrs(epsg)) => {
+                let system = epsg.map_or_else(|| "EPSG:n".to_owned(), |epsg| epsg.to_string());
+                message!(
+                    "{problem}{place}; hint: declare {system} as the reference system, transform the body, or ignore the member if the coordinates are in WGS 84"
+                )
+                .about(Setting::Crs)
+                .about(Setting::IgnoreCrs)
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode_str;
 
 use super::parameters::{ConnectionParameters, known_name};
-use crate::{Fault, text::libpq_pairs};
+use crate::{Fault, ToMessage, text::libpq_pairs};
 
 /// A parameter as it is written.
 struct WrittenParameter {
@@ -20,12 +20,12 @@ impl WrittenParameter {
     }
 }
 
-fn unreadable(problem: &str) -> Fault {
-    Fault::configuration(format!("cannot read the PostgreSQL URL: {problem}"))
+fn unreadable(problem: impl ToMessage) -> Fault {
+    Fault::configuration(message!("cannot read the PostgreSQL URL: {problem}"))
 }
 
 fn malformed(cause: &str) -> Fault {
-    unreadable(&format!("{cause}; hint: use postgres://USER@HOST/DATABASE"))
+    unreadable(message!("{cause}; hint: use postgres://USER@HOST/DATABASE"))
 }
 
 /// Returns the parameters in a text. An error repeats nothing that can be a part of a password.
@@ -46,12 +46,12 @@ pub(super) fn parse(text: &str) -> Result<ConnectionParameters, Fault> {
             (_, Some(name)) => parameters.set(name, value.clone()),
             // A password with characters that are not encoded continues in what seems to be a parameter.
             _ if may_be_password || text.matches('@').count() > 1 => {
-                return Err(unreadable(
-                    "a parameter after the password is unknown; hint: check its name, and percent-encode the password",
-                ));
+                return Err(unreadable(message!(
+                    "a parameter after the password is unknown; hint: check its name, and percent-encode the password"
+                )));
             }
             _ => {
-                return Err(unreadable(&format!(
+                return Err(unreadable(message!(
                     "libpq has no parameter {name:?}; hint: correct it, or leave it out"
                 )));
             }
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn an_error_names_the_parameter_but_no_part_of_a_password() {
-        let error = |text| parse(text).err().unwrap().detail;
+        let error = |text| parse(text).err().unwrap().to_string();
         assert!(error("postgres://u@h/d?schema=a").contains("\"schema\""));
         assert!(error("postgres://u:p@h/d?schema=a").contains("\"schema\""));
         for text in [

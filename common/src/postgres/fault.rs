@@ -1,6 +1,6 @@
 //! Converts errors of PostgreSQL into faults.
 
-use crate::{Fault, FaultKind, fault::with_sources, message::escape_marks};
+use crate::{Fault, FaultKind, Message, fault::with_sources};
 use tokio_postgres::{
     Error,
     error::{DbError, Severity, SqlState},
@@ -18,28 +18,30 @@ pub fn has_code(fault: &Fault, code: &SqlState) -> bool {
 }
 
 /// Returns the words of the server with their code, or those of the client.
-pub(super) fn cause_of(error: &Error) -> String {
+pub(super) fn cause_of(error: &Error) -> Message {
     let Some(database_error) = error.as_db_error() else {
-        return with_sources(error);
+        return with_sources(error).into();
     };
 
     let detail = database_error
         .detail()
-        .map(|detail| format!(" ({})", escape_marks(detail)))
+        .map(|detail| format!(" ({detail})"))
         .unwrap_or_default();
     let advice = match *database_error.code() {
         SqlState::DUPLICATE_PSTATEMENT | SqlState::INVALID_SQL_STATEMENT_NAME => {
-            "; hint: a connection pooler such as PgBouncer needs max_prepared_statements above 0, or pool_mode=session"
+            message!(
+                "; hint: a connection pooler such as PgBouncer needs max_prepared_statements above 0, or pool_mode=session"
+            )
         }
-        _ => "",
+        _ => Message::default(),
     };
     let code = database_error.code().code();
-    let words = escape_marks(&database_error.message().replace('\n', " "));
-    format!("{words}{detail} [{code}]{advice}")
+    let words = database_error.message().replace('\n', " ");
+    message!("{words}{detail} [{code}]{advice}")
 }
 
 fn describe(error: &Error) -> Fault {
-    let detail = format!("PostgreSQL: {}", cause_of(error));
+    let detail = message!("PostgreSQL: {}", cause_of(error));
     let kind = match error.as_db_error() {
         Some(answer) => match kind_of(answer.code()) {
             // The session has ended, as when a pooler loses its server. That says nothing about a row.
@@ -69,7 +71,7 @@ pub fn cannot(what: &str, error: &Error) -> Fault {
     } else {
         FaultKind::Configuration
     };
-    Fault::new(kind, format!("cannot {what}: {fault}")).caused_by(&fault)
+    Fault::new(kind, message!("cannot {what}: {fault}")).caused_by(&fault)
 }
 
 fn kind_without_code(error: &Error) -> FaultKind {

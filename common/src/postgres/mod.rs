@@ -141,7 +141,7 @@ impl Database {
 
         Err(last_fault.unwrap_or_else(|| {
             let seconds = timeout.as_secs();
-            Fault::unavailable(format!(
+            Fault::unavailable(message!(
                 "cannot connect to PostgreSQL: no answer for {seconds} s"
             ))
         }))
@@ -152,7 +152,7 @@ impl Database {
         let client = self.connect_to(server).await.map_err(refused)?;
         if role != ServerRole::Any && role_of(&client).await.map_err(refused)? != role {
             let role_name = format!("{role:?}").to_lowercase();
-            return Err(Fault::unavailable(format!(
+            return Err(Fault::unavailable(message!(
                 "cannot connect to PostgreSQL: the server is no {role_name}; hint: check target_session_attrs"
             )));
         }

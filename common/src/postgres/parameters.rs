@@ -1,8 +1,8 @@
 //! The connection parameters of libpq, and their environment variables.
 
-use std::{collections::BTreeMap, env, fmt::Display};
+use std::{collections::BTreeMap, env};
 
-use crate::Fault;
+use crate::{Fault, ToMessage};
 
 /// Parameters that have a variable.
 const WITH_VARIABLE: [(&str, &str); 36] = [
@@ -138,7 +138,7 @@ impl ConnectionParameters {
         if let Some(word) = words.iter().find(|word| word.as_bytes() == value.bytes) {
             return Ok(Some(word));
         }
-        let problem = format!("unknown value; hint: use one of {}", words.join(", "));
+        let problem = message!("unknown value; hint: use one of {}", words.join(", "));
         Err(self.cannot_use_value(name, problem))
     }
 
@@ -149,20 +149,25 @@ impl ConnectionParameters {
         };
         match text.trim().parse::<i32>() {
             Ok(number) => Ok(Some(number.max(0).unsigned_abs())),
-            Err(_) => Err(self.cannot_use_value(name, "it is no integer; hint: correct it")),
+            Err(_) => {
+                Err(self.cannot_use_value(name, message!("it is no integer; hint: correct it")))
+            }
         }
     }
 
     /// Returns the error for a parameter. It does not show the value, which can be a secret.
-    pub(super) fn cannot_use(&self, name: &str, problem: impl Display) -> Fault {
-        Fault::configuration(format!("cannot use {name}{}: {problem}", self.origin(name)))
+    pub(super) fn cannot_use(&self, name: &str, problem: impl ToMessage) -> Fault {
+        Fault::configuration(message!(
+            "cannot use {name}{}: {problem}",
+            self.origin(name)
+        ))
     }
 
     /// Returns the error for a parameter whose value is no secret.
-    pub(super) fn cannot_use_value(&self, name: &str, problem: impl Display) -> Fault {
+    pub(super) fn cannot_use_value(&self, name: &str, problem: impl ToMessage) -> Fault {
         let value = self.text(name).unwrap_or_default();
         let origin = self.origin(name);
-        Fault::configuration(format!("cannot use {name}={value}{origin}: {problem}"))
+        Fault::configuration(message!("cannot use {name}={value}{origin}: {problem}"))
     }
 
     fn origin(&self, name: &str) -> String {

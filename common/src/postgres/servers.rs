@@ -96,7 +96,7 @@ impl ServerList {
         {
             return Err(parameters.cannot_use_value(
                 "requirepeer",
-                "the owner of a socket cannot be checked; hint: leave it out, and use a folder that only the server can write",
+                message!("the owner of a socket cannot be checked; hint: leave it out, and use a folder that only the server can write"),
             ));
         }
 
@@ -139,11 +139,13 @@ fn servers_of(parameters: &ConnectionParameters) -> Result<Vec<DatabaseServer>, 
 
     let count = hosts.len().max(addresses.len()).max(1);
     if !hosts.is_empty() && !addresses.is_empty() && hosts.len() != addresses.len() {
-        let problem = "host has another number of servers; hint: give one address for each";
+        let problem =
+            message!("host has another number of servers; hint: give one address for each");
         return Err(parameters.cannot_use("hostaddr", problem));
     }
     if ports.len() > 1 && ports.len() != count {
-        let problem = "host has another number of servers; hint: give one port, or one for each";
+        let problem =
+            message!("host has another number of servers; hint: give one port, or one for each");
         return Err(parameters.cannot_use("port", problem));
     }
 
@@ -171,8 +173,9 @@ fn server_of(
         Ok(port) => port,
         Err(_) if port.is_empty() => DEFAULT_PORT,
         Err(_) => {
-            let problem =
-                "it is no number up to 65535; hint: use postgres://USER@HOST:PORT/DATABASE";
+            let problem = message!(
+                "it is no number up to 65535; hint: use postgres://USER@HOST:PORT/DATABASE"
+            );
             return Err(parameters.cannot_use("port", problem));
         }
     };
@@ -181,16 +184,20 @@ fn server_of(
         Ok(address) => Some(address),
         Err(_) if address.is_empty() => None,
         Err(_) => {
-            let problem = "it is no IP address; hint: give a name as host";
+            let problem = message!("it is no IP address; hint: give a name as host");
             return Err(parameters.cannot_use("hostaddr", problem));
         }
     };
 
     if host.contains('\0') {
-        return Err(parameters.cannot_use("host", "it has a NUL character; hint: correct the URL"));
+        return Err(parameters.cannot_use(
+            "host",
+            message!("it has a NUL character; hint: correct the URL"),
+        ));
     }
     if host.starts_with('@') {
-        let problem = "abstract sockets are not supported; hint: name a folder or a server";
+        let problem =
+            message!("abstract sockets are not supported; hint: name a folder or a server");
         return Err(parameters.cannot_use("host", problem));
     }
 

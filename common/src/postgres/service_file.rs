@@ -26,7 +26,7 @@ pub(super) fn add_service(parameters: &mut ConnectionParameters) -> Result<(), F
             Err(error) if is_absent(&error) && named_file.as_ref() != Some(file) => continue,
             Err(error) => {
                 let file = file.display();
-                let problem = format!("cannot read {file}: {error}; hint: check PGSERVICEFILE");
+                let problem = message!("cannot read {file}: {error}; hint: check PGSERVICEFILE");
                 return Err(parameters.cannot_use_value("service", problem));
             }
         };
@@ -42,7 +42,7 @@ pub(super) fn add_service(parameters: &mut ConnectionParameters) -> Result<(), F
         .map(|file| file.display().to_string())
         .collect::<Vec<_>>()
         .join(", ");
-    let problem = format!(
+    let problem = message!(
         "it is in none of {files}; hint: correct the name, or set PGSERVICEFILE to its file"
     );
     Err(parameters.cannot_use_value("service", problem))
@@ -75,7 +75,7 @@ fn add_section(
     service: &str,
     file: &Path,
     parameters: &mut ConnectionParameters,
-) -> Result<bool, String> {
+) -> Result<bool, Message> {
     let heading = format!("[{service}]");
     let mut lines = text.lines().map(str::trim).zip(1..);
     if !lines.any(|(line, _)| line.starts_with(&heading)) {
@@ -89,19 +89,23 @@ fn add_section(
         }
         let (name, value) = line.split_once('=').unwrap_or_default();
         let problem = match known_name(name) {
-            Some("service") => "names another service; hint: copy the parameters of that",
+            Some("service") => message!("names another service; hint: copy the parameters of that"),
             Some(name) => {
                 parameters.set_default(name, value.as_bytes(), &origin);
                 continue;
             }
             None if line.starts_with("ldap") => {
-                "asks LDAP, which is not supported; hint: write the parameters into the file"
+                message!(
+                    "asks LDAP, which is not supported; hint: write the parameters into the file"
+                )
             }
             None => {
-                "is no parameter of libpq; hint: write NAME=VALUE, without spaces around the sign"
+                message!(
+                    "is no parameter of libpq; hint: write NAME=VALUE, without spaces around the sign"
+                )
             }
         };
-        return Err(format!("line {number} of {origin} {problem}"));
+        return Err(message!("line {number} of {origin} {problem}"));
     }
     Ok(true)
 }

@@ -80,7 +80,7 @@ fn channel_binding(parameters: &ConnectionParameters) -> Result<ChannelBinding, 
     {
         return Err(parameters.cannot_use_value(
             "require_auth",
-            "only SCRAM with channel binding can be demanded; hint: allow scram-sha-256 and add channel_binding=require, or leave it out",
+            message!("only SCRAM with channel binding can be demanded; hint: allow scram-sha-256 and add channel_binding=require, or leave it out"),
         ));
     }
     Ok(binding)
@@ -101,7 +101,7 @@ fn refuse_unsupported(parameters: &ConnectionParameters) -> Result<(), Fault> {
     if parameters.choice("gssencmode", &["disable", "prefer", "require"])? == Some("require") {
         return Err(parameters.cannot_use_value(
             "gssencmode",
-            "encryption with GSSAPI is not supported; hint: use gssencmode=disable with sslmode=verify-full",
+            message!("encryption with GSSAPI is not supported; hint: use gssencmode=disable with sslmode=verify-full"),
         ));
     }
 
@@ -109,7 +109,7 @@ fn refuse_unsupported(parameters: &ConnectionParameters) -> Result<(), Fault> {
     if min_version.is_some_and(|version| version != "3.0") {
         return Err(parameters.cannot_use_value(
             "min_protocol_version",
-            "only the protocol 3.0 is supported; hint: leave it out",
+            message!("only the protocol 3.0 is supported; hint: leave it out"),
         ));
     }
 
@@ -119,13 +119,14 @@ fn refuse_unsupported(parameters: &ConnectionParameters) -> Result<(), Fault> {
     if replication.is_some_and(|text| !["0", "false", "no", "off"].contains(&&*text)) {
         return Err(parameters.cannot_use_value(
             "replication",
-            "a connection for replication is not supported; hint: leave it out",
+            message!("a connection for replication is not supported; hint: leave it out"),
         ));
     }
 
     for name in ["scram_client_key", "scram_server_key"] {
         if parameters.bytes(name).is_some() {
-            let problem = "keys of SCRAM are not supported; hint: set the password in PGPASSWORD";
+            let problem =
+                message!("keys of SCRAM are not supported; hint: set the password in PGPASSWORD");
             return Err(parameters.cannot_use(name, problem));
         }
     }

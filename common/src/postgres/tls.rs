@@ -107,7 +107,9 @@ impl DatabaseTls {
         let negotiation = negotiation_of(&parameters, mode)?;
         config.ssl_mode(mode).ssl_negotiation(negotiation);
         if verification == Verification::Full && servers.iter().any(|server| server.lacks_name) {
-            let problem = "verify-full, or verify-ca without sslrootcert, needs the name in the certificate; hint: also set host";
+            let problem = message!(
+                "verify-full, or verify-ca without sslrootcert, needs the name in the certificate; hint: also set host"
+            );
             return Err(parameters.cannot_use("hostaddr", problem));
         }
 
@@ -140,7 +142,7 @@ impl DatabaseTls {
         }
         for name in ["sslcrl", "sslcrldir"] {
             if self.parameters.bytes(name).is_some() {
-                let problem = "the server is not verified; hint: also set sslrootcert";
+                let problem = message!("the server is not verified; hint: also set sslrootcert");
                 return Err(self.parameters.cannot_use(name, problem));
             }
         }
@@ -290,7 +292,7 @@ fn mode_of(
         None => "prefer",
     };
     if is_system && mode != "verify-full" {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot use sslrootcert=system with sslmode={mode}: any public certificate would do; hint: use sslmode=verify-full"
         )));
     }
@@ -320,7 +322,7 @@ fn negotiation_of(
         Some("direct") if mode == SslMode::Require => Ok(SslNegotiation::Direct),
         Some("direct") => Err(parameters.cannot_use_value(
             "sslnegotiation",
-            "sslmode does not demand TLS; hint: use sslmode=require or a stricter mode",
+            message!("sslmode does not demand TLS; hint: use sslmode=require or a stricter mode"),
         )),
         _ => Ok(SslNegotiation::Postgres),
     }
@@ -330,7 +332,7 @@ fn sends_certificate(parameters: &ConnectionParameters) -> Result<bool, Fault> {
     match parameters.choice("sslcertmode", &["disable", "allow", "require"])? {
         Some("require") => Err(parameters.cannot_use_value(
             "sslcertmode",
-            "it cannot be checked that the server asks for the certificate; hint: use sslcertmode=allow",
+            message!("it cannot be checked that the server asks for the certificate; hint: use sslcertmode=allow"),
         )),
         mode => Ok(mode != Some("disable")),
     }
@@ -344,7 +346,10 @@ fn versions_of(parameters: &ConnectionParameters) -> Result<(SslVersion, SslVers
             .iter()
             .position(|(known, _)| known.eq_ignore_ascii_case(&text));
         position.ok_or_else(|| {
-            parameters.cannot_use_value(name, "unknown version; hint: use TLSv1.2 or TLSv1.3")
+            parameters.cannot_use_value(
+                name,
+                message!("unknown version; hint: use TLSv1.2 or TLSv1.3"),
+            )
         })
     };
 
@@ -353,7 +358,7 @@ fn versions_of(parameters: &ConnectionParameters) -> Result<(SslVersion, SslVers
     // OpenSSL refuses older versions in the handshake, and `prefer` would then connect without TLS.
     let oldest = oldest.max(OLDEST_SECURE);
     if newest < oldest {
-        let problem = format!("the minimum is {}; hint: raise it", VERSIONS[oldest].0);
+        let problem = message!("the minimum is {}; hint: raise it", VERSIONS[oldest].0);
         return Err(parameters.cannot_use_value("ssl_max_protocol_version", problem));
     }
     Ok((VERSIONS[oldest].1, VERSIONS[newest].1))
@@ -367,7 +372,7 @@ mod tests {
     fn mode(query: &str) -> Result<(SslMode, Verification), String> {
         let parameters = connection_string::parse(&format!("postgres://b?{query}")).unwrap();
         let root = parameters.text("sslrootcert");
-        mode_of(&parameters, root.as_deref()).map_err(|fault| fault.detail)
+        mode_of(&parameters, root.as_deref()).map_err(|fault| fault.to_string())
     }
 
     #[test]
@@ -381,7 +386,7 @@ mod tests {
         ] {
             let fault =
                 crate::postgres::Database::parse(&format!("postgres://?{query}")).unwrap_err();
-            assert!(fault.detail.contains(words), "{fault}");
+            assert!(fault.to_string().contains(words), "{fault}");
         }
     }
 

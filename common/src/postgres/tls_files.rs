@@ -1,6 +1,6 @@
 //! The files of TLS that the parameters name, or that libpq finds in `~/.postgresql`.
 
-use std::{error::Error, fmt::Display, fs};
+use std::{error::Error, fs};
 
 use openssl::{
     error::ErrorStack,
@@ -14,7 +14,7 @@ use openssl::{
 };
 
 use super::parameters::ConnectionParameters;
-use crate::{Fault, platform};
+use crate::{Fault, Message, ToMessage, platform};
 
 /// Value of `sslrootcert` for the root certificates of the operating system.
 pub(super) const SYSTEM: &str = "system";
@@ -38,12 +38,12 @@ pub(super) fn root_file(parameters: &ConnectionParameters) -> Option<String> {
     file_of(parameters, "sslrootcert", "root.crt")
 }
 
-fn unreadable(file: &str, cause: impl Display) -> String {
-    format!("cannot read {file}: {cause}; hint: use a PEM file")
+fn unreadable(file: &str, cause: impl ToMessage) -> Message {
+    message!("cannot read {file}: {cause}; hint: use a PEM file")
 }
 
 /// Returns the certificates in a PEM file: at least one.
-fn certificates(file: &str) -> Result<Vec<X509>, String> {
+fn certificates(file: &str) -> Result<Vec<X509>, Message> {
     let bytes = fs::read(file).map_err(|error| unreadable(file, error))?;
     match X509::stack_from_pem(&bytes) {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
@@ -68,7 +68,7 @@ pub(super) fn authorities(
             certificates(file).map_err(|problem| parameters.cannot_use("sslrootcert", problem))?
         }
     };
-    let failed = |error: ErrorStack| parameters.cannot_use("sslrootcert", error);
+    let failed = |error: ErrorStack| parameters.cannot_use("sslrootcert", error.to_string());
     let mut store = X509StoreBuilder::new().map_err(failed)?;
     for root in roots {
         store.add_cert(root).map_err(failed)?;
@@ -81,13 +81,14 @@ pub(super) fn authorities(
     };
     if let Some(folder) = &list_folder {
         add_list_folder(&mut store, folder).map_err(|error| {
-            let problem = format!("cannot read {folder}: {error}; hint: check it");
+            let problem = message!("cannot read {folder}: {error}; hint: check it");
             parameters.cannot_use("sslcrldir", problem)
         })?;
     }
     if let Some(file) = &list_file {
-        add_list_file(&mut store, file)
-            .map_err(|error| parameters.cannot_use("sslcrl", unreadable(file, error)))?;
+        add_list_file(&mut store, file).map_err(|error| {
+            parameters.cannot_use("sslcrl", unreadable(file, error.to_string()))
+        })?;
     }
     if list_folder.is_some() || list_file.is_some() {
         let whole_chain = X509VerifyFlags::CRL_CHECK | X509VerifyFlags::CRL_CHECK_ALL;
@@ -122,9 +123,9 @@ pub(super) fn identity(parameters: &ConnectionParameters) -> Result<Option<Clien
     let certificate = authorities.remove(0);
 
     let key_file = file_of(parameters, "sslkey", "postgresql.key").ok_or_else(|| {
-        Fault::configuration(
-            "cannot use sslcert without its key; hint: set sslkey to the file of the private key",
-        )
+        Fault::configuration(message!(
+            "cannot use sslcert without its key; hint: set sslkey to the file of the private key"
+        ))
     })?;
     let password = parameters.bytes("sslpassword").unwrap_or_default();
     let key = private_key(&key_file, password)
@@ -132,7 +133,8 @@ pub(super) fn identity(parameters: &ConnectionParameters) -> Result<Option<Clien
 
     let certified_key = certificate.public_key();
     if !certified_key.is_ok_and(|certified| certified.public_eq(&key)) {
-        let problem = "it is not the key of sslcert; hint: name the files of one certificate";
+        let problem =
+            message!("it is not the key of sslcert; hint: name the files of one certificate");
         return Err(parameters.cannot_use("sslkey", problem));
     }
     Ok(Some(ClientIdentity {
@@ -143,7 +145,7 @@ pub(super) fn identity(parameters: &ConnectionParameters) -> Result<Option<Clien
 }
 
 /// Reads a key in PEM or, as the driver for Java needs it, in DER.
-fn private_key(file: &str, password: &[u8]) -> Result<PKey<Private>, String> {
+fn private_key(file: &str, password: &[u8]) -> Result<PKey<Private>, Message> {
     let bytes = fs::read(file).map_err(|error| unreadable(file, error))?;
     // Without this function, OpenSSL would ask for the password at the terminal.
     let give_password = |buffer: &mut [u8]| {
@@ -154,7 +156,7 @@ fn private_key(file: &str, password: &[u8]) -> Result<PKey<Private>, String> {
     PKey::private_key_from_pem_callback(&bytes, give_password)
         .or_else(|_| PKey::private_key_from_der(&bytes))
         .map_err(|_| {
-            format!(
+            message!(
                 "{file} has no readable key; hint: use a PEM file, and set sslpassword if it is encrypted"
             )
         })

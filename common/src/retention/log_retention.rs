@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::ProtocolTiming;
 use crate::{
-    Fault, Timestamp,
+    Fault, Message, Timestamp,
     kafka::{Cleanup, KafkaSettings, TopicFacts, bounds, facts_of_existing},
 };
 
@@ -55,7 +55,7 @@ impl LogRetention {
         let mut earliest: Option<Timestamp> = None;
         for (partition, bounds) in bounds(settings, topic)? {
             if bounds.has_records && bounds.earliest.is_none() {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot determine the age of topic {topic}: the first record of partition {partition} has no timestamp"
                 )));
             }
@@ -71,21 +71,22 @@ impl LogRetention {
 
 /// Returns the configured retention of a topic, `retention.ms`.
 fn configured_retention(topic: &str, facts: &TopicFacts) -> Result<Duration, Fault> {
-    let cannot_limit =
-        |why: &str| Fault::configuration(format!("cannot limit the age of topic {topic}: {why}"));
+    let cannot_limit = |why: Message| {
+        Fault::configuration(message!("cannot limit the age of topic {topic}: {why}"))
+    };
     match (facts.cleanup, facts.retention_ms) {
-        (Some(Cleanup::Compact | Cleanup::CompactAndDelete), _) => Err(cannot_limit(
-            "it is compacted, so it keeps the last record of each key forever; hint: set cleanup.policy=delete",
-        )),
-        (_, Some(retention)) if retention < 0 => Err(cannot_limit(
-            "it keeps records forever (retention.ms=-1); hint: set retention.ms",
-        )),
+        (Some(Cleanup::Compact | Cleanup::CompactAndDelete), _) => Err(cannot_limit(message!(
+            "it is compacted, so it keeps the last record of each key forever; hint: set cleanup.policy=delete"
+        ))),
+        (_, Some(retention)) if retention < 0 => Err(cannot_limit(message!(
+            "it keeps records forever (retention.ms=-1); hint: set retention.ms"
+        ))),
         (Some(Cleanup::Delete), Some(retention)) => {
             Ok(Duration::from_millis(retention.unsigned_abs()))
         }
-        _ => Err(cannot_limit(
-            "the broker does not report its retention; hint: grant DescribeConfigs for this topic",
-        )),
+        _ => Err(cannot_limit(message!(
+            "the broker does not report its retention; hint: grant DescribeConfigs for this topic"
+        ))),
     }
 }
 
@@ -112,7 +113,7 @@ pub fn boundary(
             let what = format!(
                 "cannot determine the age of {name}: its earliest record is in the future by more than the margin"
             );
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "{what}; hint: correct the clocks of producers, brokers and store"
             )));
         }
@@ -193,7 +194,7 @@ mod tests {
         assert!(
             boundary(&[ahead], NOW, &timing)
                 .unwrap_err()
-                .detail
+                .to_string()
                 .contains("its earliest record is in the future")
         );
         assert!(boundary(&[], NOW, &timing).is_err());
@@ -221,7 +222,7 @@ mod tests {
             compacted,
         ] {
             let fault = readable_for(&[("a", &facts(1)), ("bad", &bad)], &timing).unwrap_err();
-            assert!(fault.detail.contains("topic bad"));
+            assert!(fault.to_string().contains("topic bad"));
         }
     }
 }

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::{ProtocolTiming, timing::seconds};
 use crate::{
-    Fault, FaultKind,
+    Fault, FaultKind, ToMessage,
     store::{Store, found, layout::BOUNDARY, read},
 };
 
@@ -105,7 +105,7 @@ impl PublishedRetention {
         announced
             .timing
             .validate()
-            .map_err(|fault| invalid(&fault.detail))?;
+            .map_err(|fault| invalid(&fault.message))?;
 
         // A publisher rewrites a body at half the boundary and may then wait for the settle time.
         let boundary_seconds = announced.boundary.as_secs();
@@ -120,8 +120,8 @@ impl PublishedRetention {
 }
 
 /// Returns the error for an announcement that cannot be used.
-fn invalid(problem: &str) -> Fault {
+fn invalid(problem: impl ToMessage) -> Fault {
     let advice = "run a sweep with valid times to rewrite it, or delete it if you run no sweeps";
-    let detail = format!("cannot use {BOUNDARY} in the store: {problem}; hint: {advice}");
+    let detail = message!("cannot use {BOUNDARY} in the store: {problem}; hint: {advice}");
     Fault::new(FaultKind::Configuration, detail)
 }

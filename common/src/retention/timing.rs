@@ -90,7 +90,7 @@ impl ProtocolTiming {
 
         for (name, value, minimum, covers) in settings {
             if value < minimum {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot use a {name} of {} s: it must cover {covers}; hint: set {} s or more",
                     value.as_secs(),
                     minimum.as_secs()
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     fn refused(timing: ProtocolTiming) -> String {
-        timing.validate().unwrap_err().detail
+        timing.validate().unwrap_err().to_string()
     }
 
     #[test]

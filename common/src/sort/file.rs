@@ -147,7 +147,8 @@ impl ScratchFile {
             "free some space, or name another directory"
         };
         let directory = self.spool.directory.display();
-        let detail = format!("cannot use a temporary file in {directory}: {error}; hint: {advice}");
+        let detail =
+            message!("cannot use a temporary file in {directory}: {error}; hint: {advice}");
         io::Error::new(error.kind(), detail)
     }
 

@@ -84,7 +84,7 @@ impl Spool {
 }
 
 fn naming_directory(directory: &Path, error: &io::Error) -> io::Error {
-    let text = format!(
+    let text = message!(
         "cannot keep large bodies in directory {}: {error}; hint: name a writable directory on a disk with room",
         directory.display()
     );
@@ -192,6 +192,6 @@ mod tests {
             ..Spool::default()
         };
         let fault = spool.check().unwrap_err();
-        assert!(fault.detail.contains("/no/such/directory"));
+        assert!(fault.to_string().contains("/no/such/directory"));
     }
 }

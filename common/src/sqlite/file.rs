@@ -115,11 +115,11 @@ impl SqliteFile {
     ) -> Result<T, Fault> {
         let mut connection = self.connection.lock();
         let Some(connection) = connection.as_mut() else {
-            let detail = format!("cannot use {}: the file is closed", self.path.display());
+            let detail = message!("cannot use {}: the file is closed", self.path.display());
             return Err(Fault::new(FaultKind::Fenced, detail));
         };
         if file_number(&self.path) != self.number {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot use {}: the file was deleted or replaced; hint: start the program again",
                 self.path.display()
             )));

@@ -9,7 +9,7 @@ use std::{path::Path, time::Duration};
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
 use crate::{
-    Fault, FaultKind,
+    Fault, FaultKind, Message, ToMessage,
     clock::Stopwatch,
     platform::{self, peek},
     telemetry,
@@ -123,7 +123,7 @@ fn open_fault(path: &Path, error: &rusqlite::Error) -> Fault {
         return fault_of(path, error);
     }
     if let rusqlite::Error::InvalidPath(_) = error {
-        return Fault::configuration(format!(
+        return Fault::configuration(message!(
             "cannot use {}: another program has made it; hint: name a new file",
             path.display()
         ));
@@ -131,9 +131,9 @@ fn open_fault(path: &Path, error: &rusqlite::Error) -> Fault {
 
     let advice = match error.sqlite_error_code() {
         Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) => {
-            "; the file and its directory must be writable, also for reading"
+            message!("; the file and its directory must be writable, also for reading")
         }
-        _ => advice_for(error),
+        _ => advice_for(error).unwrap_or_default(),
     };
     with_disk_failure(cannot_open(path, error, advice), error)
 }
@@ -145,8 +145,12 @@ fn connect_with_timeout(path: &Path, flags: OpenFlags) -> rusqlite::Result<Conne
     Ok(connection)
 }
 
-fn cannot_open(path: &Path, error: &(dyn std::error::Error + 'static), advice: &str) -> Fault {
-    Fault::configuration(format!("cannot open {}: {error}{advice}", path.display()))
+fn cannot_open(
+    path: &Path,
+    error: &(dyn std::error::Error + 'static),
+    advice: impl ToMessage,
+) -> Fault {
+    Fault::configuration(message!("cannot open {}: {error}{advice}", path.display()))
         .caused_by(error)
 }
 
@@ -276,16 +280,18 @@ pub fn merge_log(connection: &Connection) -> rusqlite::Result<bool> {
 ///
 /// # Errors
 /// Returns the cause and the remedy if the file is not whole without its log.
-pub fn make_whole(path: &Path) -> Result<(), String> {
+pub fn make_whole(path: &Path) -> Result<(), Message> {
     if std::fs::metadata(log_of(path)).map_or(true, |log| log.len() == 0) {
         return Ok(());
     }
     match merge_left_log(path) {
         Ok(true) => Ok(()),
-        Ok(false) => Err("another program still reads older data; hint: let it finish".to_owned()),
+        Ok(false) => Err(message!(
+            "another program still reads older data; hint: let it finish"
+        )),
         Err(error) => Err(match advice_for(&error) {
-            "" => format!("{error}; hint: check the permissions of both files"),
-            advice => format!("{error}{advice}"),
+            Some(advice) => message!("{error}{advice}"),
+            None => message!("{error}; hint: check the permissions of both files"),
         }),
     }
 }
@@ -370,8 +376,8 @@ pub fn fault_of(path: &Path, error: &rusqlite::Error) -> Fault {
         ) => FaultKind::Rejected,
         _ => FaultKind::Configuration,
     };
-    let advice = advice_for(error);
-    let detail = format!("cannot use {}: {error}{advice}", path.display());
+    let advice = advice_for(error).unwrap_or_default();
+    let detail = message!("cannot use {}: {error}{advice}", path.display());
     with_disk_failure(Fault::new(kind, detail).caused_by(error), error)
 }
 
@@ -384,16 +390,18 @@ fn with_disk_failure(fault: Fault, error: &rusqlite::Error) -> Fault {
     }
 }
 
-fn advice_for(error: &rusqlite::Error) -> &'static str {
+fn advice_for(error: &rusqlite::Error) -> Option<Message> {
     if is_busy(error) {
-        return "; another program, such as QGIS, is changing the file; hint: save or close it there";
+        return Some(message!(
+            "; another program, such as QGIS, is changing the file; hint: save or close it there"
+        ));
     }
-    match error.sqlite_error_code() {
-        Some(ErrorCode::DiskFull) => "; hint: make room on the disk of this file",
-        Some(ErrorCode::SystemIoFailure) => {
+    match error.sqlite_error_code()? {
+        ErrorCode::DiskFull => Some(message!("; hint: make room on the disk of this file")),
+        ErrorCode::SystemIoFailure => Some(message!(
             "; its disk is full or fails; hint: make room, or check the disk"
-        }
-        _ => "",
+        )),
+        _ => None,
     }
 }
 

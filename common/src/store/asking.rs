@@ -9,6 +9,7 @@ use reqwest::{RequestBuilder, Response};
 
 use super::read::RETRY_TIMEOUT;
 use crate::{
+    Message,
     clock::Stopwatch,
     fault::{RetrySettings, pause},
     web::response::{is_busy, wait_of},
@@ -71,12 +72,12 @@ impl Asking {
 }
 
 /// Returns why geoclaim gives up, if the last response of a busy server still asks for a pause.
-pub(super) fn dismissal_of(response: &Response) -> Option<String> {
+pub(super) fn dismissal_of(response: &Response) -> Option<Message> {
     let wait = wait_of(response.headers())?;
     if !is_busy(response.status()) || wait.is_zero() {
         return None;
     }
-    Some(format!(
+    Some(message!(
         "the server answers {}, and asks to wait {} s more; hint: try again then",
         response.status().as_u16(),
         wait.as_secs()

@@ -23,7 +23,11 @@ use crate::Fault;
 pub const LONGEST_URL: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// Error for a signed URL of a local store.
-const NO_URLS: &str = "cannot sign a URL: a local store has no URLs; hint: read the file instead";
+fn no_urls() -> Fault {
+    Fault::configuration(message!(
+        "cannot sign a URL: a local store has no URLs; hint: read the file instead"
+    ))
+}
 
 /// Bucket, container or directory of a store.
 #[derive(Debug)]
@@ -141,13 +145,13 @@ impl Bucket {
         if expires_in > LONGEST_URL {
             let requested_seconds = expires_in.as_secs();
             let max_seconds = LONGEST_URL.as_secs();
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot sign a URL for {requested_seconds} s: the maximum is {max_seconds} s (seven days); hint: use a shorter time"
             )));
         }
 
         let (signer, prefix): (&dyn Signer, &Path) = match &self.0 {
-            Provider::Local(_) | Provider::Memory => return Err(Fault::configuration(NO_URLS)),
+            Provider::Local(_) | Provider::Memory => return Err(no_urls()),
             #[cfg(feature = "aws")]
             Provider::S3(s3) => (s3.signer(), s3.prefix()),
             #[cfg(feature = "cloud")]
@@ -164,6 +168,6 @@ impl Bucket {
     /// Returns an error: without a client for a cloud, each store is local.
     #[cfg(not(feature = "cloud"))]
     pub async fn presign(&self, _key: &Path, _expires_in: Duration) -> Result<Url, Fault> {
-        Err(Fault::configuration(NO_URLS))
+        Err(no_urls())
     }
 }

@@ -27,9 +27,12 @@ pub(crate) async fn outlast_busy<T, E: Error + 'static, F: Future<Output = Resul
                 if waiting.elapsed() < RETRY_TIMEOUT
                     && StoreCause::of(&error) == StoreCause::Busy =>
             {
-                source_of::<Fault>(&error)
-                    .cloned()
-                    .unwrap_or_else(|| Fault::unavailable(explained(&ClientText::of(&error))))
+                source_of::<Fault>(&error).cloned().unwrap_or_else(|| {
+                    Fault::unavailable(explained(
+                        &ClientText::of(&error),
+                        super::fault::STORE_AUTHORITIES,
+                    ))
+                })
             }
             result => return result,
         };

@@ -5,7 +5,7 @@
 
 use std::error::Error;
 
-use crate::{Fault, fault::with_sources};
+use crate::{Fault, Message, fault::with_sources};
 
 /// Causes for which some caller does more than the kind of the fault says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,18 +31,21 @@ pub(crate) enum StoreCause {
 
 /// Parts of the URLs of metadata services, where the clients look for credentials last, and what a
 /// failure there means.
-const METADATA_URLS: [(&str, &str); 3] = [
+const METADATA_URLS: [(&str, &str, &str); 3] = [
     (
         "169.254.169.254/latest/api",
-        "there are no credentials for S3; hint: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        "there are no credentials for S3",
+        "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
     ),
     (
         "/computeMetadata/v1/",
-        "there are no credentials for Google Cloud; hint: set GOOGLE_APPLICATION_CREDENTIALS to a key file",
+        "there are no credentials for Google Cloud",
+        "set GOOGLE_APPLICATION_CREDENTIALS to a key file",
     ),
     (
         "169.254.169.254/metadata/identity",
-        "there are no credentials for Azure; hint: set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
+        "there are no credentials for Azure",
+        "set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
     ),
 ];
 
@@ -195,11 +198,11 @@ impl ClientText {
     }
 
     /// Returns the explanation if the client has found no credentials.
-    pub(super) fn lack_of_credentials(&self) -> Option<&'static str> {
-        let (_, explanation) = METADATA_URLS
+    pub(super) fn lack_of_credentials(&self) -> Option<Message> {
+        let (_, cause, hint) = METADATA_URLS
             .iter()
-            .find(|(url, _)| self.whole.contains(url))?;
-        Some(explanation)
+            .find(|(url, ..)| self.whole.contains(url))?;
+        Some(message!("{cause}; hint: {hint}"))
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
     layout::{BODIES, SELF_TESTS},
     outlast_busy,
 };
-use crate::{Digest, Fault, FaultKind, key};
+use crate::{Digest, Fault, FaultKind, Message, key};
 
 /// Checks that the store answers. It requests a key that does not exist, so a wrong bucket,
 /// endpoint or credential is found at the start.
@@ -44,7 +44,7 @@ async fn request_missing_key(store: &Store) -> Result<(), StoreFailure> {
     let key = key::of(&Digest::of(b"geoclaim start-up check"));
     match store.get(&key).await.map_err(StoreFailure::from) {
         Err(mut failure) if failure.fault.kind != FaultKind::Missing => {
-            failure.fault.detail = format!("cannot read from the store: {failure}");
+            failure.fault.message = message!("cannot read from the store: {failure}");
             Err(failure)
         }
         _ => Ok(()),
@@ -126,10 +126,10 @@ pub async fn check_creates(store: &Store) -> Result<(), Fault> {
     match second_create {
         Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => Ok(()),
         Err(error) => Err(write_fault(&error)),
-        Ok(_) => Err(Fault::configuration(
+        Ok(_) => Err(Fault::configuration(message!(
             "cannot use the store: it accepts a conditional create (If-None-Match: *) but ignores it, \
-             so concurrent writers would overwrite each other; hint: use another store or a newer version",
-        )),
+             so concurrent writers would overwrite each other; hint: use another store or a newer version"
+        ))),
     }
 }
 
@@ -164,14 +164,14 @@ pub async fn check_updates(store: &Store) -> Result<(), Fault> {
 
     match (first, second) {
         (Ok(_), Err(Error::Precondition { .. } | Error::AlreadyExists { .. })) => Ok(()),
-        (Ok(_), Ok(_)) => Err(Fault::configuration(
+        (Ok(_), Ok(_)) => Err(Fault::configuration(message!(
             "cannot use the store: it accepts a conditional update (If-Match) but ignores it, \
-             so concurrent writers would overwrite each other; hint: use another store or a newer version",
-        )),
+             so concurrent writers would overwrite each other; hint: use another store or a newer version"
+        ))),
         (Err(Error::NotImplemented { .. } | Error::NotSupported { .. }), _) => {
-            Err(Fault::configuration(
-                "cannot overwrite objects safely: the store has no conditional updates; hint: write to new keys instead",
-            ))
+            Err(Fault::configuration(message!(
+                "cannot overwrite objects safely: the store has no conditional updates; hint: write to new keys instead"
+            )))
         }
         (Err(error), _) | (_, Err(error)) => Err(write_fault(&error)),
     }
@@ -193,10 +193,10 @@ fn refused(action: &str, permission: &str, error: &Error) -> Fault {
             if StoreCause::of(error) == StoreCause::Denied
                 && !ClientText::of(error).is_write_denied_by_policy() =>
         {
-            format!("; hint: grant {permission} for all objects of the store")
+            message!("; hint: grant {permission} for all objects of the store")
         }
-        _ => String::new(),
+        _ => Message::default(),
     };
-    let detail = format!("cannot {action} the store: {}{advice}", fault.detail);
+    let detail = message!("cannot {action} the store: {}{advice}", fault.message);
     Fault::new(fault.kind, detail).caused_by(&fault)
 }

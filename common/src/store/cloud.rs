@@ -75,7 +75,7 @@ pub(super) fn azure_builder(url: &Url, retries: Retries) -> Result<MicrosoftAzur
 
 /// Converts the error of a builder, which always means a wrong setting.
 pub(super) fn built<S>(result: object_store::Result<S>) -> Result<S, Fault> {
-    result.map_err(|error| Fault::configuration(fault_of(&error).detail))
+    result.map_err(|error| Fault::configuration(fault_of(&error).message))
 }
 
 /// Returns the URL without its path. The path is applied as a prefix instead.

@@ -22,7 +22,7 @@ pub async fn download(url: &str, max_bytes: u64) -> Result<Bytes, Fault> {
     // The query can have a signature, so no message contains it.
     let shown_url = url.split('?').next().unwrap_or_default();
     let Some((scheme, rest)) = url.split_once("://") else {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot download {shown_url}: it is no URL"
         )));
     };
@@ -35,9 +35,9 @@ pub async fn download(url: &str, max_bytes: u64) -> Result<Bytes, Fault> {
             pace.watch(shown_url, SILENCE, download).await
         };
         #[cfg(not(feature = "cloud"))]
-        return Err(Fault::configuration(
-            "cannot download over HTTP: the client is not compiled in; hint: enable the feature aws, gcp or azure",
-        ));
+        return Err(Fault::configuration(message!(
+            "cannot download over HTTP: the client is not compiled in; hint: enable the feature aws, gcp or azure"
+        )));
     }
 
     // The path of a local file starts after an empty host.
@@ -48,7 +48,7 @@ pub async fn download(url: &str, max_bytes: u64) -> Result<Bytes, Fault> {
     };
 
     let path = Path::from_url_path(key).map_err(|error| {
-        Fault::malformed(format!(
+        Fault::malformed(message!(
             "cannot download {shown_url}: invalid path: {error}"
         ))
     })?;
@@ -58,7 +58,7 @@ pub async fn download(url: &str, max_bytes: u64) -> Result<Bytes, Fault> {
 }
 
 fn missing(shown_url: &str) -> Fault {
-    let detail = format!("cannot download {shown_url}: it does not exist");
+    let detail = message!("cannot download {shown_url}: it does not exist");
     Fault::new(FaultKind::Missing, detail)
 }
 
@@ -103,7 +103,8 @@ async fn over_http(
         pace.add(&piece);
         bytes.extend_from_slice(&piece);
         if bytes.len() as u64 > max_bytes {
-            let detail = format!("cannot download {shown_url}: it has more than {max_bytes} bytes");
+            let detail =
+                message!("cannot download {shown_url}: it has more than {max_bytes} bytes");
             return Err(Fault::new(FaultKind::TooLarge, detail));
         }
     }
@@ -111,7 +112,7 @@ async fn over_http(
 
 #[cfg(feature = "cloud")]
 fn unavailable(shown_url: &str, cause: impl std::fmt::Display) -> Fault {
-    Fault::unavailable(format!("cannot download {shown_url}: {cause}"))
+    Fault::unavailable(message!("cannot download {shown_url}: {cause}"))
 }
 
 /// Fails unless the status is 200. The kind of the fault says whether a retry can help.
@@ -120,10 +121,10 @@ fn check_status(status: u16, shown_url: &str) -> Result<(), Fault> {
     match status {
         200 => Ok(()),
         404 | 410 => Err(missing(shown_url)),
-        401 | 403 => Err(Fault::configuration(format!(
+        401 | 403 => Err(Fault::configuration(message!(
             "cannot download {shown_url}: the server denies access (status {status})"
         ))),
-        300..=499 if !matches!(status, 408 | 425 | 429) => Err(Fault::malformed(format!(
+        300..=499 if !matches!(status, 408 | 425 | 429) => Err(Fault::malformed(message!(
             "cannot download {shown_url}: the server answers with status {status}"
         ))),
         _ => Err(unavailable(

@@ -3,7 +3,10 @@
 use object_store::Error;
 
 use super::cause::{ClientText, StoreCause, StoreFailure, element, source_of};
-use crate::{Fault, FaultKind, Setting};
+use crate::{Fault, FaultKind, Message};
+
+/// Variable that names the authorities whose certificates the client of a store trusts.
+pub(super) const STORE_AUTHORITIES: &str = "AWS_CA_BUNDLE";
 
 /// Returns the fault for a store error. Query strings are removed from the text, because they can
 /// contain a signature.
@@ -14,7 +17,7 @@ pub fn fault_of(error: &Error) -> Fault {
     }
 
     let text = ClientText::of(error);
-    Fault::new(kind_of(error, &text), explained(&text)).caused_by(error)
+    Fault::new(kind_of(error, &text), explained(&text, STORE_AUTHORITIES)).caused_by(error)
 }
 
 /// Returns the kind of fault for an error of the store's client. `text` is its message.
@@ -92,99 +95,118 @@ pub(crate) const NO_COMMON_TLS: [&str; 4] = [
 /// Words of the error for a proxy that refuses a tunnel. The client does not pass on which login it wants.
 pub(crate) const NO_PROXY_LOGIN: &str = "proxy authorization required";
 
-/// Causes that a user can remove, by words in the reason of an error.
-const CAUSES: [(&str, &str); 17] = [
+/// Codes of a server that a user can act on, each with its cause and its hint.
+const CODES: [(&str, &str, &str); 6] = [
     (
         "NoSuchBucket",
-        "the bucket does not exist (NoSuchBucket); hint: create it, or correct the URL of the store",
+        "the bucket does not exist",
+        "create it, or correct the URL of the store",
     ),
     (
         "ContainerNotFound",
-        "the container does not exist (ContainerNotFound); hint: create it, or correct the URL of the store",
+        "the container does not exist",
+        "create it, or correct the URL of the store",
     ),
     (
         "InvalidAccessKeyId",
-        "the server does not know the access key (InvalidAccessKeyId); hint: check AWS_ACCESS_KEY_ID",
+        "the server does not know the access key",
+        "check AWS_ACCESS_KEY_ID",
     ),
     (
         "SignatureDoesNotMatch",
-        "the secret key is wrong (SignatureDoesNotMatch); hint: check AWS_SECRET_ACCESS_KEY",
+        "the secret key is wrong",
+        "check AWS_SECRET_ACCESS_KEY",
     ),
-    (
-        "Account must be specified",
-        "there is no account for Azure; hint: set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
-    ),
-    ("AccessDenied", DENIED),
     (
         "ExpiredToken",
-        "the session token has expired (ExpiredToken); hint: renew the credentials",
+        "the session token has expired",
+        "renew the credentials",
     ),
     (
         "InvalidToken",
-        "the session token is invalid (InvalidToken); hint: check AWS_SESSION_TOKEN",
+        "the session token is invalid",
+        "check AWS_SESSION_TOKEN",
+    ),
+];
+
+/// Words in the reason of an error that a user can act on, each with its cause and its hint.
+const CAUSES: [(&str, &str, &str); 9] = [
+    (
+        "Account must be specified",
+        "there is no account for Azure",
+        "set AZURE_STORAGE_ACCOUNT_NAME and AZURE_STORAGE_ACCOUNT_KEY",
     ),
     (
         "URL scheme is not allowed",
-        "the endpoint has no TLS; hint: use https://, or set AWS_ALLOW_HTTP=true (Azure: AZURE_ALLOW_HTTP) in a network that you trust",
-    ),
-    (
-        "UnknownIssuer",
-        "the certificate of the server is from an unknown authority; hint: name the PEM file of the authority in AWS_CA_BUNDLE",
+        "the endpoint has no TLS",
+        "use https://, or set AWS_ALLOW_HTTP=true (Azure: AZURE_ALLOW_HTTP) in a network that you trust",
     ),
     (
         "CaUsedAsEndEntity",
-        "the certificate of the server is that of an authority; hint: sign a certificate for the server with it",
+        "the certificate of the server is that of an authority",
+        "sign a certificate for the server with it",
     ),
     (
         "certificate expired",
-        "the certificate of the server has expired; hint: renew it, or check the clock of this machine",
+        "the certificate of the server has expired",
+        "renew it, or check the clock of this machine",
     ),
     (
         "certificate not valid yet",
-        "the certificate of the server is not valid yet; hint: check the clock of this machine",
+        "the certificate of the server is not valid yet",
+        "check the clock of this machine",
     ),
     (
         "certificate not valid for name",
-        "the certificate of the server is for another host; hint: correct the address",
+        "the certificate of the server is for another host",
+        "correct the address",
     ),
     (
         "invalid peer certificate",
-        "the certificate of the server is invalid; hint: check it with openssl s_client",
+        "the certificate of the server is invalid",
+        "check it with openssl s_client",
     ),
     (
         "tls handshake eof",
-        "the server ends the TLS handshake; hint: check that it runs, and that it has TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM",
+        "the server ends the TLS handshake",
+        "check that it runs, and that it has TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM",
     ),
     (
         NO_PROXY_LOGIN,
-        "the proxy refuses the user or the password; hint: correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT, or, if it wants NTLM or Negotiate, name a local proxy that logs in for you, such as Px or Cntlm",
+        "the proxy refuses the user or the password",
+        "correct them in HTTPS_PROXY, as in http://USER:PASSWORD@HOST:PORT, or, if it wants NTLM or Negotiate, name a local proxy that logs in for you, such as Px or Cntlm",
     ),
 ];
 
-/// Causes of a failed connection, by words in any source of an error.
-const CONNECTION_CAUSES: [(&str, &str); 3] = [
-    ("(Connect)", UNREACHABLE),
-    ("operation timed out", STALLED),
-    ("error sending request", UNREACHABLE),
-];
-
-const UNREACHABLE: &str =
-    "the server cannot be reached; hint: check the endpoint, and that the server runs";
-
-const STALLED: &str =
-    "the transfer makes no progress (timeout); hint: check the network and the server";
-
-/// Adds the server of the first URL in the text of an error to a cause, before its advice.
-fn naming_server(cause: &str, text: &str) -> String {
-    let url = text
+/// Returns why a connection has failed, with the server of the first URL in the text of its error.
+fn connection_cause(text: &str) -> Option<Message> {
+    let server = text
         .split([' ', '(', ')', '"'])
         .find(|word| word.starts_with("http://") || word.starts_with("https://"))
-        .and_then(|word| url::Url::parse(word).ok());
-    let Some(url) = url else {
-        return cause.to_owned();
-    };
-    let server = url.origin().ascii_serialization();
-    cause.replacen(';', &format!(" at {server};"), 1)
+        .and_then(|word| url::Url::parse(word).ok())
+        .map(|url| format!(" at {}", url.origin().ascii_serialization()))
+        .unwrap_or_default();
+
+    let cannot_connect = text.contains("(Connect)");
+    if !cannot_connect && text.contains("operation timed out") {
+        return Some(message!(
+            "the transfer makes no progress (timeout){server}; hint: check the network and the server"
+        ));
+    }
+    if !cannot_connect && !text.contains("error sending request") {
+        return None;
+    }
+
+    let unreachable = message!(
+        "the server cannot be reached{server}; hint: check the endpoint, and that the server runs"
+    );
+    let variable = proxy_variables().join(" or ");
+    if variable.is_empty() {
+        return Some(unreachable);
+    }
+    Some(message!(
+        "{unreachable}; hint: unless NO_PROXY has its host, also check the proxy in {variable}"
+    ))
 }
 
 /// Returns the variables that name a proxy. Their values can have a password.
@@ -204,78 +226,73 @@ fn proxy_variables() -> Vec<&'static str> {
 }
 
 /// Replaces the text of a known cause by its explanation, with the words of the server. Removes
-/// query strings from other texts.
-pub(crate) fn explained(error: &ClientText) -> String {
+/// query strings from other texts. `authorities` is the variable that names trusted certificates.
+pub(crate) fn explained(error: &ClientText, authorities: &str) -> Message {
     let text = &*error.whole;
     let words = server_words(text);
     let in_brackets = words
         .as_ref()
         .map(|words| format!(" ({words})"))
         .unwrap_or_default();
-    let request = error.request().map(Setting::inert);
+    let request = error.request();
     let request = request.as_deref().unwrap_or("this request");
 
     if error.is_about_key() {
-        return format!(
+        return message!(
             "{NO_KEY} for {request}{in_brackets}; hint: grant kms:Decrypt, and for writing also kms:GenerateDataKey"
         );
     }
     if error.wants_checksum() {
-        return format!(
+        return message!(
             "the bucket demands a checksum for {request}, as with Object Lock{in_brackets}; hint: set AWS_CHECKSUM_ALGORITHM=sha256"
         );
     }
     if error.is_write_denied_by_policy() {
-        return format!(
+        return message!(
             "a policy forbids {request}{in_brackets}; hint: if it demands SSE-KMS, set AWS_SERVER_SIDE_ENCRYPTION=aws:kms and AWS_SSE_KMS_KEY_ID"
         );
     }
     if let Some(status @ (500 | 502..=504)) = error.status() {
-        return format!(
+        return message!(
             "cannot complete {request}: the server answers with the status {status}{in_brackets}; hint: try again, and check the server if that lasts"
         );
     }
     if error.says(&WRONG_REGION) {
-        return format!("the bucket is in another region{in_brackets}; hint: set AWS_REGION to it");
+        return message!(
+            "the bucket is in another region{in_brackets}; hint: set AWS_REGION to it"
+        );
     }
     if error.says(&NO_COMMON_TLS) {
-        return "the TLS handshake fails, as the server has neither TLS 1.3 nor TLS 1.2 with ECDHE and AES-GCM or ChaCha20, or wants a client certificate; hint: tell its owner, or download the data with curl".to_owned();
+        return message!(
+            "the TLS handshake fails, as the server has neither TLS 1.3 nor TLS 1.2 with ECDHE and AES-GCM or ChaCha20, or wants a client certificate; hint: tell its owner, or download the data with curl"
+        );
     }
     if let Some(explanation) = error.lack_of_credentials() {
-        return explanation.to_owned();
+        return explanation;
     }
 
-    let known = CAUSES
-        .iter()
-        .find(|(code, _)| error.says(&[code]))
-        .or_else(|| {
-            CONNECTION_CAUSES
-                .iter()
-                .find(|(code, _)| text.contains(code))
-        });
-    match (known, words) {
-        (Some((code, DENIED)), words) => {
-            format!(
-                "{DENIED} for {request} ({})",
-                words.as_deref().unwrap_or(code)
-            )
-        }
-        (Some((code, cause)), Some(_)) => cause.replace(&format!(" ({code})"), &in_brackets),
-        (Some((_, UNREACHABLE)), None) if !proxy_variables().is_empty() => {
-            let variable = proxy_variables().join(" or ");
-            format!(
-                "{}; hint: unless NO_PROXY has its host, also check the proxy in {variable}",
-                naming_server(UNREACHABLE, text)
-            )
-        }
-        (Some((_, cause @ (UNREACHABLE | STALLED))), None) => naming_server(cause, text),
-        (Some((_, cause)), None) => (*cause).to_owned(),
-        (None, Some(words)) => {
-            let before_page = text.split('<').next().unwrap_or_default();
-            format!("{}{words}", redacted(before_page))
-        }
-        (None, None) => Setting::inert(redacted(text)),
+    let with_code = |code| format!(" ({})", words.as_deref().unwrap_or(code));
+    if let Some((code, cause, hint)) = CODES.iter().find(|(code, ..)| error.says(&[code])) {
+        return message!("{cause}{}; hint: {hint}", with_code(code));
     }
+    if error.says(&["AccessDenied"]) {
+        return message!("{DENIED} for {request}{}", with_code("AccessDenied"));
+    }
+    if error.says(&["UnknownIssuer"]) {
+        return message!(
+            "the certificate of the server is from an unknown authority; hint: name the PEM file of the authority in {authorities}"
+        );
+    }
+    if let Some((_, cause, hint)) = CAUSES.iter().find(|(words, ..)| error.says(&[words])) {
+        return message!("{cause}; hint: {hint}");
+    }
+    connection_cause(text).unwrap_or_else(|| match &words {
+        Some(words) => {
+            let before_page = text.split('<').next().unwrap_or_default();
+            message!("{}{words}", redacted(before_page))
+        }
+        None => redacted(text).into(),
+    })
 }
 
 /// Returns the code and the message of an error page. Its other elements can repeat a secret.
@@ -295,8 +312,7 @@ pub(super) fn server_words(page: &str) -> Option<String> {
     ] {
         words = words.replace(entity, character);
     }
-    let words = redacted(&words).replace('\n', " ");
-    Some(Setting::inert(crate::message::escape_marks(&words)))
+    Some(redacted(&words).replace('\n', " "))
 }
 
 impl From<Error> for Fault {
@@ -367,7 +383,7 @@ mod tests {
         let page = "<?xml version=\"1.0\"?><Error><Code>NoSuchBucket</Code><RequestId>1</RequestId></Error>";
         let fault = fault_of(&not_found(page));
         assert!(
-            fault.detail.starts_with("the bucket does not exist"),
+            fault.to_string().starts_with("the bucket does not exist"),
             "{fault}"
         );
     }
@@ -386,7 +402,7 @@ mod tests {
              <Message>Is it &apos;x&apos;?</Message><Token-0>secret</Token-0></Error>",
         );
         assert_eq!(
-            fault.detail,
+            fault.to_string(),
             "Generic S3 error: GET http://h/k?… - 400: Odd: Is it 'x'?"
         );
     }
@@ -399,7 +415,7 @@ mod tests {
         );
         assert_eq!(fault.kind, FaultKind::Configuration);
         assert!(
-            fault.detail.contains("AWS_CHECKSUM_ALGORITHM=sha256"),
+            fault.to_string().contains("AWS_CHECKSUM_ALGORITHM=sha256"),
             "{fault}"
         );
     }
@@ -411,7 +427,7 @@ mod tests {
                 "Error performing {method} http://h/b/k in 2ms - 403 Forbidden: <Code>AccessDenied</Code>\
                  <Message>not authorized with an explicit deny in a resource-based policy</Message>"
             );
-            fault_for_text(&text).detail
+            fault_for_text(&text).to_string()
         };
         assert!(detail_for("PUT").contains("AWS_SERVER_SIDE_ENCRYPTION"));
         assert!(detail_for("GET").starts_with(DENIED));
@@ -431,13 +447,13 @@ mod tests {
                 "Error performing {request} in 2ms - 403 Forbidden: <Code>AccessDenied</Code>"
             ));
             assert_eq!(
-                fault.detail,
+                fault.to_string(),
                 format!("the account has no permission for {named} (AccessDenied)")
             );
         }
         let fault =
             fault_for_text("DeleteObjects request failed for key a/b: No (code: AccessDenied)");
-        assert!(fault.detail.contains("for DELETE a/b ("), "{fault}");
+        assert!(fault.to_string().contains("for DELETE a/b ("), "{fault}");
     }
 
     #[test]

@@ -118,7 +118,7 @@ fn has_credentials(variable: &str) -> bool {
 /// Checks that no endpoint contains a user or a password, because it would be logged.
 pub(super) fn check_endpoints() -> Result<(), Fault> {
     match ENDPOINTS.into_iter().find(|name| has_credentials(name)) {
-        Some(name) => Err(Fault::configuration(format!(
+        Some(name) => Err(Fault::configuration(message!(
             "cannot use {name}: it contains a user or a password, which would be logged; hint: set credentials in their own variables"
         ))),
         None => Ok(()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::Timestamp;
+use crate::{Message, Timestamp};
 
 /// Rule by which a bucket deletes bodies automatically.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub enum Lifecycle {
     /// Bodies are deleted, or moved to an archive that cannot be read at once, at this age.
     After(Duration),
     /// A rule deletes objects that a sweep needs, for this reason.
-    Wrong(String),
+    Wrong(Message),
     /// The rule is unknown, for this reason.
     Unknown(String),
 }

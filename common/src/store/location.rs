@@ -31,31 +31,31 @@ impl StoreLocation {
         }
 
         let parsed = Url::parse(url)
-            .map_err(|error| Fault::configuration(format!("cannot open store URL: {error}")))?;
+            .map_err(|error| Fault::configuration(message!("cannot open store URL: {error}")))?;
         if !parsed.username().is_empty() || parsed.password().is_some() || parsed.query().is_some()
         {
-            return Err(Fault::configuration(
-                "cannot open store URL: it contains credentials or a query; hint: set them in environment variables",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot open store URL: it contains credentials or a query; hint: set them in environment variables"
+            )));
         }
 
         match parsed.scheme() {
             "file" => parsed
                 .to_file_path()
                 .map(Self::Local)
-                .map_err(|()| Fault::configuration(format!("cannot open store {url}: it is not a local path; hint: write three slashes, as in file:///data/bodies"))),
+                .map_err(|()| Fault::configuration(message!("cannot open store {url}: it is not a local path; hint: write three slashes, as in file:///data/bodies"))),
             "memory" => Ok(Self::Memory),
             "s3" => Ok(Self::S3(parsed)),
             "gs" => Ok(Self::Google(parsed)),
             "az" => Ok(Self::Azure(parsed)),
             _ if url == super::UNNAMED => {
-                Err(Fault::configuration("cannot open store: a program has passed its own client, without a URL; hint: name the store, or pass that client again")
+                Err(Fault::configuration(message!("cannot open store: a program has passed its own client, without a URL; hint: name the store, or pass that client again"))
                     .about(crate::Setting::Store))
             }
-            "http" | "https" => Err(Fault::configuration("cannot open store: a web server can only offer releases to readers; hint: give the directory or the bucket that it serves")
+            "http" | "https" => Err(Fault::configuration(message!("cannot open store: a web server can only offer releases to readers; hint: give the directory or the bucket that it serves"))
                 .about(crate::Setting::Store)),
             other => {
-                let detail = format!("cannot open store: unknown scheme {other}; hint: use file, s3, gs, az or memory");
+                let detail = message!("cannot open store: unknown scheme {other}; hint: use file, s3, gs, az or memory");
                 Err(Fault::configuration(detail))
             }
         }
@@ -86,13 +86,13 @@ impl StoreLocation {
 #[cfg(not(all(feature = "aws", feature = "gcp", feature = "azure")))]
 pub(super) fn missing_feature(url: &Url) -> Fault {
     let scheme = url.scheme();
-    Fault::configuration(format!("cannot open store {scheme}://: its client is not compiled in; hint: build with the Cargo feature aws, gcp or azure"))
+    Fault::configuration(message!("cannot open store {scheme}://: its client is not compiled in; hint: build with the Cargo feature aws, gcp or azure"))
         .about(crate::Setting::CargoFeatures)
 }
 
 fn open_local(path: &Path, creates: bool) -> Result<Store, Fault> {
     let cannot_open = |error: &dyn std::fmt::Display| {
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "cannot open store directory {}: {error}",
             path.display()
         ))
@@ -101,9 +101,9 @@ fn open_local(path: &Path, creates: bool) -> Result<Store, Fault> {
     if creates {
         std::fs::create_dir_all(path).map_err(|error| cannot_open(&error).caused_by(&error))?;
     } else if !path.is_dir() {
-        return Err(cannot_open(
-            &"it does not exist; hint: use the directory of the publisher, or a URL with its scheme",
-        ));
+        return Err(cannot_open(&message!(
+            "it does not exist; hint: use the directory of the publisher, or a URL with its scheme"
+        )));
     }
     LocalStore::new(path)
         .map(|store| Arc::new(store) as Store)

@@ -168,7 +168,7 @@ mod tests {
     fn refused(url: &str) -> String {
         let fault = open_existing(url).map(drop).unwrap_err();
         assert_eq!(fault.kind, FaultKind::Configuration, "{url}");
-        fault.detail
+        fault.to_string()
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl DownloadPace {
             }
             let received = self.0.swap(0, Ordering::Relaxed);
             if received < PROGRESS_BYTES {
-                return Err(Fault::unavailable(format!(
+                return Err(Fault::unavailable(message!(
                     "cannot fetch {object}: timeout, because only {received} bytes arrived in {} s",
                     period.as_secs()
                 )));

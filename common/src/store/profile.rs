@@ -55,7 +55,7 @@ pub(super) fn complete(
     let profile = match SharedConfig::new().load(&context).now_or_never() {
         Some(Ok(profile)) => profile,
         Some(Err(error)) if !has_keys => {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot read the AWS profiles: {error}; hint: correct ~/.aws/config and ~/.aws/credentials"
             )));
         }
@@ -69,7 +69,7 @@ pub(super) fn complete(
         && !gives_credentials
         && !has_any(&["region", "endpoint_url", "services"])
     {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot use the AWS profile {}: ~/.aws/config and ~/.aws/credentials have no settings for it; hint: correct AWS_PROFILE",
             profile.name()
         )));
@@ -125,7 +125,7 @@ fn endpoint_of(context: &Context, profile: &Profile) -> std::result::Result<Opti
         .lines()
         .filter(|line| !line.trim().starts_with(['#', ';']));
     if !lines.any(|line| is_services_header(line, services)) {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot use the AWS profile {}: the section [services {services}] is missing; hint: correct ~/.aws/config",
             profile.name()
         )));
@@ -174,7 +174,7 @@ impl ProfileKeys {
             FaultKind::Configuration
         };
 
-        let detail = format!(
+        let detail = message!(
             "cannot use the AWS profile {}: {}; hint: check it with aws sts get-caller-identity",
             self.profile.name(),
             with_sources(error).trim_end()

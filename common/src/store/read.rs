@@ -125,7 +125,7 @@ pub(super) async fn collect(
             pace.add(&piece);
             bytes.extend_from_slice(&piece);
             if bytes.len() as u64 > max_bytes {
-                let detail = format!("cannot read {path}: it has more than {max_bytes} bytes");
+                let detail = message!("cannot read {path}: it has more than {max_bytes} bytes");
                 return Err(Fault::new(FaultKind::TooLarge, detail));
             }
         }

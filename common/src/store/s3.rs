@@ -148,7 +148,7 @@ impl S3 {
         query: &[(&str, &str)],
     ) -> Result<(u16, String), Fault> {
         let unavailable = |error: reqwest::Error| {
-            Fault::unavailable(format!("cannot reach the bucket: {}", error.without_url()))
+            Fault::unavailable(message!("cannot reach the bucket: {}", error.without_url()))
         };
         let options = SignedUrlOptions::default().with_query(query.iter().copied());
         let key = Path::parse(key).map_err(|error| Fault::configuration(error.to_string()))?;
@@ -186,7 +186,7 @@ impl S3 {
                 let topics = self.folder(layout::TOPICS);
                 Ok(match earliest(&configuration, &topics, &[]) {
                     Lifecycle::Never => earliest(&configuration, &bodies, &ARCHIVES),
-                    _ => Lifecycle::Wrong(format!(
+                    _ => Lifecycle::Wrong(message!(
                         "a rule also deletes {topics}, the list of topics; hint: limit the rule to the prefix {bodies}"
                     )),
                 })
@@ -271,7 +271,7 @@ impl S3 {
 
 fn parse_xml<T: DeserializeOwned>(text: &str) -> Result<T, Fault> {
     from_str(text).map_err(|error| {
-        Fault::configuration(format!("cannot read the response of the bucket: {error}"))
+        Fault::configuration(message!("cannot read the response of the bucket: {error}"))
     })
 }
 
@@ -282,7 +282,7 @@ fn refused(action: &str, status: u16, text: &str) -> Fault {
     } else {
         FaultKind::Configuration
     };
-    let detail = format!("cannot {action}: HTTP status {status}: {cause}");
+    let detail = message!("cannot {action}: HTTP status {status}: {cause}");
     Fault::new(kind, detail)
 }
 

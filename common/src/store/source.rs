@@ -28,7 +28,9 @@ pub fn open_source(url: &str, memory: Option<Store>) -> Result<(Store, Arc<Traff
         None if is_web(url) => super::web::open(url, Arc::clone(&traffic))?,
         #[cfg(not(feature = "cloud"))]
         None if is_web(url) => {
-            let detail = "cannot read from a web server: its client is not compiled in; hint: build with the Cargo feature http";
+            let detail = message!(
+                "cannot read from a web server: its client is not compiled in; hint: build with the Cargo feature http"
+            );
             return Err(Fault::configuration(detail).about(crate::Setting::CargoFeatures));
         }
         None => location

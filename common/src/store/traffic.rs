@@ -88,8 +88,8 @@ impl Traffic {
         if is_long || (*count >= FAILURES && first_failure.elapsed() > RETRY_TIMEOUT) {
             let detail = match source_of::<StoreFailure>(error) {
                 // The web store names the file itself.
-                Some(_) => fault.detail,
-                None => format!("cannot read {path}: {}", fault.detail),
+                Some(_) => fault.message,
+                None => message!("cannot read {path}: {}", fault.message),
             };
             self.outage.send_replace(Some(Fault::unavailable(detail)));
         }

@@ -73,7 +73,7 @@ pub async fn update(
         }
         tokio::time::sleep(PAUSE.mul_f64(fastrand::f64())).await;
     }
-    Err(Fault::unavailable(format!(
+    Err(Fault::unavailable(message!(
         "cannot write {path}: other writers keep changing it; hint: try again"
     )))
 }

@@ -23,7 +23,7 @@ use super::{
     traffic::{Traffic, unsupported},
 };
 use crate::{
-    Fault, FaultKind, limits,
+    Fault, FaultKind, Message, ToMessage, limits,
     web::{
         client::web_client,
         failure::RequestFailure,
@@ -48,12 +48,12 @@ struct WebStore {
 /// and is sent with each request.
 pub(super) fn open(url: &str, traffic: Arc<Traffic>) -> Result<Store, Fault> {
     let cannot =
-        |why: &dyn fmt::Display| Fault::configuration(format!("cannot open store URL: {why}"));
+        |why: &dyn fmt::Display| Fault::configuration(message!("cannot open store URL: {why}"));
     let mut folder = Url::parse(url).map_err(|error| cannot(&error))?;
     if !folder.username().is_empty() || folder.password().is_some() {
-        return Err(cannot(
-            &"it contains credentials; hint: write the password into ~/.netrc",
-        ));
+        return Err(cannot(&message!(
+            "it contains credentials; hint: write the password into ~/.netrc"
+        )));
     }
 
     let token = folder.query().map(str::to_owned);
@@ -68,7 +68,7 @@ pub(super) fn open(url: &str, traffic: Arc<Traffic>) -> Result<Store, Fault> {
     }))
 }
 
-fn failed(kind: FaultKind, detail: String) -> Error {
+fn failed(kind: FaultKind, detail: impl ToMessage) -> Error {
     failed_with_cause(StoreCause::Other, Fault::new(kind, detail))
 }
 
@@ -80,7 +80,7 @@ fn failed_with_cause(cause: StoreCause, fault: Fault) -> Error {
 }
 
 fn wrong_bytes(path: &Path) -> Error {
-    let detail = format!(
+    let detail = message!(
         "cannot read {path}: the server gives other bytes than those requested; hint: check the file"
     );
     failed(FaultKind::Truncated, detail)
@@ -89,7 +89,7 @@ fn wrong_bytes(path: &Path) -> Error {
 /// Converts the error of a request, or of its response.
 fn broken(url: &Url, error: reqwest::Error, has_responded: bool) -> Error {
     let failure = RequestFailure::of(error, has_responded);
-    let detail = format!("cannot read {url}: {}", failure.explanation);
+    let detail = message!("cannot read {url}: {}", failure.explanation);
     failed_with_cause(failure.cause, Fault::unavailable(detail))
 }
 
@@ -139,13 +139,13 @@ impl WebStore {
 
         if let Some(cause) = dismissal_of(&response) {
             // Not `StoreCause::Busy`, for which the request would be repeated too early.
-            let detail = format!("cannot read {url}: {cause}");
+            let detail = message!("cannot read {url}: {cause}");
             return Err(failed(FaultKind::Unavailable, detail));
         }
 
         let status = response.status();
         if let Some(cause) = unknown_login(&response) {
-            let detail = format!("cannot read {url}: the server answers {status}: {cause}");
+            let detail = message!("cannot read {url}: the server answers {status}: {cause}");
             return Err(failed(FaultKind::Configuration, detail));
         }
 
@@ -157,48 +157,58 @@ impl WebStore {
             .and_then(|location| location.split('?').next())
             .map(|location| format!(" to {location:.200}"))
             .unwrap_or_default();
-        let detail = format!("cannot read {url}: the server answers {status}{target}; {advice}");
+        let detail = message!("cannot read {url}: the server answers {status}{target}{advice}");
         let cause = StoreCause::of_status(status.as_u16());
         Err(failed_with_cause(cause, Fault::new(kind, detail)))
     }
 
     /// Returns the kind of fault for a status without the data, and the end of its message.
-    fn explain_status(&self, status: u16) -> (FaultKind, &'static str) {
+    fn explain_status(&self, status: u16) -> (FaultKind, Message) {
         match status {
-            404 | 410 => (FaultKind::Missing, "hint: check the URL"),
+            404 | 410 => (FaultKind::Missing, message!("; hint: check the URL")),
             416 => (
                 FaultKind::Truncated,
-                "the file is too short; hint: restore it",
+                message!("; the file is too short; hint: restore it"),
             ),
             400 if self.folder.scheme() == "http" => (
                 FaultKind::Unavailable,
-                "hint: check the server, and whether its address begins with https://",
+                message!("; hint: check the server, and whether its address begins with https://"),
             ),
             401 | 403 if self.token.is_some() => (
                 FaultKind::Configuration,
-                "hint: check that the token in the address has not expired, and that it covers the whole folder",
+                message!(
+                    "; hint: check that the token in the address has not expired, and that it covers the whole folder"
+                ),
             ),
             407 => (
                 FaultKind::Configuration,
-                "the proxy refuses the user or the password; hint: correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT",
+                message!(
+                    "; the proxy refuses the user or the password; hint: correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT"
+                ),
             ),
             401 if self.login.is_some() => (
                 FaultKind::Configuration,
-                "it refuses the user or the password; hint: correct them in ~/.netrc, or in the file that NETRC names",
+                message!(
+                    "; it refuses the user or the password; hint: correct them in ~/.netrc, or in the file that NETRC names"
+                ),
             ),
             401 => (
                 FaultKind::Configuration,
-                "hint: use HTTPS, and write the user and the password for this host into ~/.netrc",
+                message!(
+                    "; hint: use HTTPS, and write the user and the password for this host into ~/.netrc"
+                ),
             ),
             403 => (
                 FaultKind::Configuration,
-                "hint: check that the file exists, and that you may read it",
+                message!("; hint: check that the file exists, and that you may read it"),
             ),
             300..=399 => (
                 FaultKind::Configuration,
-                "redirects are not followed; hint: if it leads to no login page, use the new address",
+                message!(
+                    "; redirects are not followed; hint: if it leads to no login page, use the new address"
+                ),
             ),
-            _ => (FaultKind::Unavailable, "hint: check the server"),
+            _ => (FaultKind::Unavailable, message!("; hint: check the server")),
         }
     }
 }
@@ -218,7 +228,7 @@ async fn read_unframed(mut pieces: Pieces, encoding: &str, path: &Path) -> Resul
     let cannot = |kind, why: &dyn fmt::Display| {
         failed(
             kind,
-            format!("cannot read {path}: {why}; hint: check the server"),
+            message!("cannot read {path}: {why}; hint: check the server"),
         )
     };
     let too_long = || {

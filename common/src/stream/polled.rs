@@ -52,7 +52,7 @@ impl PolledSource {
                 let _ = closing.send(());
             })
             .map_err(|error| {
-                Fault::unavailable(format!("cannot start the thread of the source: {error}"))
+                Fault::unavailable(message!("cannot start the thread of the source: {error}"))
             })?;
         Ok(Self {
             events,

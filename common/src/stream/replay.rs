@@ -30,7 +30,7 @@ impl ReplayFrom {
             }
 
             let invalid = |what: &str| {
-                Fault::configuration(format!(
+                Fault::configuration(message!(
                     "cannot parse line {number} of the offsets, {line:?}: {what}"
                 ))
             };
@@ -90,7 +90,10 @@ mod tests {
             ("a,b", "numbers"),
             ("", "no offsets"),
         ] {
-            assert!(read(text).unwrap_err().detail.contains(words), "{text}");
+            assert!(
+                read(text).unwrap_err().to_string().contains(words),
+                "{text}"
+            );
         }
     }
 }

@@ -19,9 +19,8 @@ use std::{fmt::Display, time::Duration};
 use ::metrics::counter;
 
 use crate::{
-    Fault,
+    Fault, Message,
     fault::{RetrySettings, pause},
-    message::unmarked,
 };
 pub use gauges::JobGauges;
 pub use log_limit::LogLimit;
@@ -96,10 +95,10 @@ pub fn column_cut(property: &str, column: &str) {
 }
 
 /// Logs that a feature cannot be clipped. The whole feature is stored instead.
-pub fn not_clipped(feature_id: &str, why: &str) {
+pub fn not_clipped(feature_id: &str, why: &Message) {
     tracing::warn!(
         feature_id,
-        why = unmarked(why),
+        why = why.sentence(),
         "cannot clip the feature; storing the whole feature"
     );
 }
@@ -134,10 +133,10 @@ pub fn patches_need_cache() {
 }
 
 /// Logs that a feature was fetched in part, but must be stored whole.
-pub fn part_not_clipped(feature: &str, why: &str) {
+pub fn part_not_clipped(feature: &str, why: &Message) {
     tracing::debug!(
         feature,
-        why = unmarked(why),
+        why = why.sentence(),
         "cannot clip a part of the body; fetching the whole body"
     );
 }
@@ -155,8 +154,8 @@ pub fn history_not_written(run: &str, fault: &Fault) {
 /// Logs that a body cannot wait for memory in the spool.
 pub fn body_not_spooled(error: &std::io::Error) {
     tracing::warn!(
-        detail = %unmarked(&error.to_string()),
-        "cannot move a waiting body to the spool, so later events wait for it; free the disk, or choose another directory"
+        detail = %error,
+    "cannot move a waiting body to the spool, so later events wait for it; free the disk, or choose another directory"
     );
 }
 
@@ -241,12 +240,7 @@ pub fn dead_letter_shortened(topic: &str, partition: i32, offset: i64) {
 
 /// Logs that the sink rejected a change and recorded the rejection.
 pub fn rejected(feature_id: &str, event_id: &str, why: &str) {
-    tracing::warn!(
-        feature_id,
-        event_id,
-        why = unmarked(why),
-        "change rejected by the sink"
-    );
+    tracing::warn!(feature_id, event_id, why, "change rejected by the sink");
 }
 
 /// Logs a temporary error of the Kafka client or a broker.
@@ -257,7 +251,7 @@ pub fn kafka_retried(error: &impl Display) {
     if !WARNINGS.allows(Duration::from_secs(5)) {
         return minor_failure("use the Kafka client", error);
     }
-    tracing::warn!(error = %unmarked(&error.to_string()), "temporary Kafka error; retrying");
+    tracing::warn!(%error, "temporary Kafka error; retrying");
 }
 
 /// Logs that the broker does not tell the settings of a topic. Logs it once for each topic.
@@ -299,7 +293,6 @@ pub fn unreadable_skipped(fault: &Fault) {
 
 /// Logs that a Kafka producer failed permanently and is replaced by a new one.
 pub fn producer_rebuilt(cause: &impl Display, in_flight: usize) {
-    let cause = unmarked(&cause.to_string());
     tracing::warn!(%cause, in_flight, "Kafka producer failed permanently; creating a new one");
 }
 
@@ -334,7 +327,7 @@ pub fn work_left_behind(records: usize) {
 
 /// Logs the failure of a minor operation that needs no action.
 pub fn minor_failure(what: &'static str, error: &impl Display) {
-    tracing::debug!(what, error = %unmarked(&error.to_string()), "minor operation failed");
+    tracing::debug!(what, %error, "minor operation failed");
 }
 
 /// Logs that a file of areas has a feature without a geometry.

@@ -20,8 +20,7 @@
 use tracing::{Span, field::Empty, info_span};
 
 use crate::{
-    Envelope,
-    message::unmarked,
+    Envelope, Message,
     stream::{Header, OutgoingRecord},
 };
 
@@ -92,9 +91,9 @@ pub fn identify(event: &Span, envelope: &Envelope) {
 }
 
 /// Marks a span as failed.
-pub fn fail(span: &Span, problem: &str) {
+pub fn fail(span: &Span, problem: &Message) {
     span.record("otel.status_code", "ERROR");
-    span.record("otel.status_description", unmarked(problem));
+    span.record("otel.status_description", problem.sentence());
 }
 
 /// Adds the trace context of `span` to the headers of a record. Leaves the record as it is if it

@@ -12,7 +12,7 @@ const AUTHORITIES: &str = "AWS_CA_BUNDLE";
 /// Reads certificate authorities that the system does not know.
 fn authorities(variable: &str, file: &Path) -> Result<Vec<reqwest::Certificate>, Fault> {
     let cannot = |why: &dyn std::fmt::Display| {
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "cannot read {variable}={}: {why}; hint: name a PEM file with certificates",
             file.display()
         ))
@@ -142,7 +142,7 @@ pub(crate) fn built(builder: reqwest::ClientBuilder) -> Result<reqwest::Client, 
     builder.build().or_else(|error| {
         check_system_file()?;
         let cause = with_sources(&error);
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot create HTTP client: {cause}; hint: install the certificate authorities of the system, or name a PEM file in SSL_CERT_FILE"
         )))
     })

@@ -1,8 +1,11 @@
 //! Explains why a request has got no complete response.
 
-use crate::store::{
-    cause::{ClientText, StoreCause},
-    fault::{NO_COMMON_TLS, NO_PROXY_LOGIN, explained},
+use crate::{
+    Message,
+    store::{
+        cause::{ClientText, StoreCause},
+        fault::{NO_COMMON_TLS, NO_PROXY_LOGIN, explained},
+    },
 };
 
 /// Failure of a request, or of its response.
@@ -12,7 +15,7 @@ pub(crate) struct RequestFailure {
     /// login at a proxy.
     pub(crate) is_lasting: bool,
     /// The cause for people, and what to do.
-    pub(crate) explanation: String,
+    pub(crate) explanation: Message,
 }
 
 impl RequestFailure {
@@ -24,14 +27,15 @@ impl RequestFailure {
         let mut cause = StoreCause::Other;
         let explanation = if !has_begun {
             // The explanations are written for S3, but this can be any web server.
-            explained(&text).replace("AWS_CA_BUNDLE", "SSL_CERT_FILE")
+            explained(&text, "SSL_CERT_FILE")
         } else if has_responded {
             cause = StoreCause::BrokenResponse;
-            "the answer has broken off; hint: check the network, the server and any proxy before it"
-                .to_owned()
+            message!(
+                "the answer has broken off; hint: check the network, the server and any proxy before it"
+            )
         } else {
             let client_text = &text.whole;
-            format!(
+            message!(
                 "{client_text}; hint: check the port, and whether the address begins with https://"
             )
         };

@@ -21,7 +21,9 @@ use super::{
     response::wait_of,
     user_headers::UserHeaders,
 };
-use crate::{Fault, FaultKind, Setting, clock::Stopwatch, store::cause::ClientText};
+use crate::{
+    Fault, FaultKind, Message, Setting, ToMessage, clock::Stopwatch, store::cause::ClientText,
+};
 
 /// Longest `Retry-After` that is honoured.
 const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
@@ -67,9 +69,9 @@ impl WebReceiver {
     /// [`FaultKind::Configuration`] for a wrong timeout or file of certificates.
     pub fn new(url: Url, headers: UserHeaders, timeout: Duration) -> Result<Self, Fault> {
         if timeout.is_zero() {
-            return Err(Fault::configuration(
-                "cannot use a timeout of 0 for the sink: no request could succeed; hint: give a longer one",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot use a timeout of 0 for the sink: no request could succeed; hint: give a longer one"
+            )));
         }
 
         // A proxy would see the secrets, and pass the request on to its own machine.
@@ -126,7 +128,7 @@ impl WebReceiver {
 
         if failure.fault.kind == FaultKind::Configuration && self.outlasts_refusals {
             if let Err(fault) = self.headers.reload() {
-                failure.fault = failure.fault.adding(fault.message());
+                failure.fault = failure.fault.adding(fault.message.without_settings());
             }
             if self.has_worked() || self.headers.current() != user_headers {
                 failure.fault.kind = FaultKind::Unavailable;
@@ -178,7 +180,7 @@ impl WebReceiver {
         }
 
         let (kind, advice) = consequence_of(status, body_bytes);
-        let mut fault = self.fault(kind, &format!("it answers {status}{advice}"));
+        let mut fault = self.fault(kind, message!("it answers {status}{advice}"));
         if status == StatusCode::BAD_REQUEST && !self.has_worked() {
             fault = fault.advising(SETTINGS_FOR_400).about(Setting::Sink);
         }
@@ -247,7 +249,7 @@ impl WebReceiver {
     fn explain(&self, error: reqwest::Error) -> Fault {
         let text = ClientText::of(&error);
         if error.is_connect() && text.says(&["InvalidContentType"]) {
-            let cause = "it answers without TLS; hint: check the port, or use http://";
+            let cause = message!("it answers without TLS; hint: check the port, or use http://");
             return self.fault(FaultKind::Configuration, cause);
         }
 
@@ -268,24 +270,24 @@ impl WebReceiver {
         fault
     }
 
-    fn fault(&self, kind: FaultKind, cause: &str) -> Fault {
+    fn fault(&self, kind: FaultKind, cause: impl ToMessage) -> Fault {
         let origin = self.url.origin().ascii_serialization();
-        Fault::new(kind, format!("cannot post to {origin}: {cause}"))
+        Fault::new(kind, message!("cannot post to {origin}: {cause}"))
     }
 }
 
 /// Returns the kind of fault for a status other than 2xx, and the end of its message.
-fn consequence_of(status: StatusCode, body_bytes: usize) -> (FaultKind, String) {
-    let stop = |hint| (FaultKind::Configuration, format!("; hint: {hint}"));
+fn consequence_of(status: StatusCode, body_bytes: usize) -> (FaultKind, Message) {
+    let stop = |hint: &str| (FaultKind::Configuration, message!("; hint: {hint}"));
     match status.as_u16() {
-        400 | 422 => (FaultKind::Rejected, String::new()),
+        400 | 422 => (FaultKind::Rejected, Message::default()),
         413 => (
             FaultKind::Rejected,
-            format!(
+            message!(
                 " to a body of {body_bytes} bytes; hint: the service or a proxy before it may limit the size, so raise that limit"
             ),
         ),
-        408 | 429 | 500..=599 => (FaultKind::Unavailable, String::new()),
+        408 | 429 | 500..=599 => (FaultKind::Unavailable, Message::default()),
         300..=399 => stop("give the final URL as the sink, because no redirect is followed"),
         401 | 403 | 407 => stop("check the credentials, such as the header Authorization"),
         415 => stop(

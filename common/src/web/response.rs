@@ -7,7 +7,7 @@ use reqwest::{
     header::{self, HeaderMap, HeaderName},
 };
 
-use crate::{Clock as _, Timestamp, clock::SystemClock};
+use crate::{Clock as _, Message, Timestamp, clock::SystemClock};
 
 /// Returns whether a status names a temporary failure, so that a retry can succeed.
 pub(crate) fn is_busy(status: StatusCode) -> bool {
@@ -16,7 +16,7 @@ pub(crate) fn is_busy(status: StatusCode) -> bool {
 
 /// Returns why no password helps, if a server or a proxy offers only authentication schemes that
 /// geoclaim lacks.
-pub(crate) fn unknown_login(response: &Response) -> Option<String> {
+pub(crate) fn unknown_login(response: &Response) -> Option<Message> {
     let (challenge_header, challenger, advice) = match response.status() {
         StatusCode::UNAUTHORIZED => (
             header::WWW_AUTHENTICATE,
@@ -52,7 +52,7 @@ pub(crate) fn unknown_login(response: &Response) -> Option<String> {
         return None;
     }
 
-    Some(format!(
+    Some(message!(
         "{challenger} wants a login by {}, and geoclaim has only Basic; hint: {advice}",
         unknown.join(" or ")
     ))

@@ -45,7 +45,7 @@ impl UserHeaders {
 fn parse_all(file: Option<&Path>, lines: &[String]) -> Result<HeaderMap, Fault> {
     let file_text = match file {
         Some(file) => std::fs::read_to_string(file).map_err(|error| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot read the file of headers {}: {error}",
                 file.display()
             ))
@@ -75,16 +75,16 @@ fn parse_header(line: &str) -> Result<(HeaderName, HeaderValue), Fault> {
         HeaderName::try_from(name.trim()),
         HeaderValue::try_from(value.trim()),
     ) else {
-        return Err(Fault::configuration(
-            "cannot use a header of the sink: it is invalid, and not shown because it can be a secret; hint: write each as NAME: VALUE, on one line",
-        ));
+        return Err(Fault::configuration(message!(
+            "cannot use a header of the sink: it is invalid, and not shown because it can be a secret; hint: write each as NAME: VALUE, on one line"
+        )));
     };
 
     let is_reserved = ["ce-", "content-", "transfer-encoding"]
         .iter()
         .any(|start| name.as_str().starts_with(start));
     if is_reserved && name != CONTENT_TYPE {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot use the header {name}: it describes the event or its body; hint: remove it"
         )));
     }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use geo_types::{Coord, LineString, Polygon};
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 use geoclaim_geometry::{
     Bbox,
     extent::{EdgeTracker, ROUNDING_DEGREES, turns_of},
-    geojson::{BodyCrs, GeometryType, Position, ScanError, ScanOptions, Visitor},
+    geojson::{BodyCrs, GeometryType, Position, ScanError, ScanOptions, ScanRemedy, Visitor},
     reproject::scan,
 };
 
@@ -28,6 +28,17 @@ pub struct Area {
     pub polygons: Vec<Polygon>,
 }
 
+/// Gives projected coordinates the remedy for areas, which differs from that for features.
+fn invalid_geometry(error: ScanError) -> Message {
+    if error.remedy != Some(ScanRemedy::DeclareProjection) {
+        return Message::of_scan(&error, "");
+    }
+    message!(
+        "{}; hint: transform the areas with ogr2ogr -s_srs EPSG:n -t_srs EPSG:4326 wgs84.geojson AREAS.geojson",
+        error.problem
+    ).about(Setting::Crs)
+}
+
 impl Area {
     /// Creates an area from a box. A box that crosses the antimeridian becomes two polygons.
     pub fn from_bbox(id: impl Into<Arc<str>>, bbox: &Bbox) -> Self {
@@ -46,7 +57,7 @@ impl Area {
     /// - contains points or lines.
     /// - has an edge that spans more than 180 degrees of longitude, because its direction is
     ///   ambiguous.
-    pub fn from_geojson(id: impl Into<Arc<str>>, geometry: &[u8]) -> Result<Self, ScanError> {
+    pub fn from_geojson(id: impl Into<Arc<str>>, geometry: &[u8]) -> Result<Self, Message> {
         Self::in_system(id.into(), geometry, BodyCrs::Wgs84, None)
     }
 
@@ -56,17 +67,14 @@ impl Area {
         geometry: &[u8],
         crs: BodyCrs,
         metres: Option<f64>,
-    ) -> Result<Self, ScanError> {
+    ) -> Result<Self, Message> {
         let PolygonCollector {
             polygons, lines, ..
         } = PolygonCollector::scan(geometry, crs)?;
         match metres {
             Some(metres) => Self { id, polygons }.with_surroundings(&lines, metres),
             None if lines.is_empty() => Self::of_polygons(id, polygons),
-            None => Err(ScanError::new(
-                0,
-                Setting::AreaFilter.after("a point or line needs a distance; hint: set the property radius_m or buffer_m of the feature, in metres, or leave the feature out with a filter"),
-            )),
+            None => Err(Setting::AreaFilter.after(message!("a point or line needs a distance; hint: set the property radius_m or buffer_m of the feature, in metres, or leave the feature out with a filter"))),
         }
     }
 
@@ -88,17 +96,17 @@ impl Area {
     ///
     /// # Errors
     /// Returns an error if `metres` is not above 0 and at most 1,000,000.
-    pub fn widened(self, metres: f64) -> Result<Self, ScanError> {
+    pub fn widened(self, metres: f64) -> Result<Self, Message> {
         self.with_surroundings(&[], metres)
     }
 
     /// Adds everything within `metres` of the area's polygons and of `lines`.
-    fn with_surroundings(self, lines: &[Vec<Coord>], metres: f64) -> Result<Self, ScanError> {
+    fn with_surroundings(self, lines: &[Vec<Coord>], metres: f64) -> Result<Self, Message> {
         if !(metres > 0.0 && metres <= MAX_METRES) {
-            let problem = format!(
+            let problem = message!(
                 "invalid distance of {metres} m; it must be above 0 and at most {MAX_METRES} m"
             );
-            return Err(ScanError::new(0, problem));
+            return Err(problem);
         }
 
         let lines: Vec<_> = self
@@ -115,11 +123,10 @@ impl Area {
         )
     }
 
-    fn of_polygons(id: impl Into<Arc<str>>, polygons: Vec<Polygon>) -> Result<Self, ScanError> {
+    fn of_polygons(id: impl Into<Arc<str>>, polygons: Vec<Polygon>) -> Result<Self, Message> {
         if polygons.is_empty() {
-            return Err(ScanError::new(
-                0,
-                "the area has no positions, or only rings with fewer than three",
+            return Err(message!(
+                "the area has no positions, or only rings with fewer than three"
             ));
         }
         Ok(Self {
@@ -188,7 +195,7 @@ struct PolygonCollector {
     in_rings: bool,
     /// Whether the coordinates are taken as planar, so that no edge can cross the antimeridian.
     is_planar: bool,
-    problem: Option<String>,
+    problem: Option<Message>,
 }
 
 impl PolygonCollector {
@@ -203,11 +210,11 @@ impl PolygonCollector {
         Some(collector)
     }
 
-    fn scan(geometry: &[u8], crs: BodyCrs) -> Result<Self, ScanError> {
+    fn scan(geometry: &[u8], crs: BodyCrs) -> Result<Self, Message> {
         let mut collector = Self::default();
-        scan(geometry, &ScanOptions::for_crs(crs), &mut collector)?;
+        scan(geometry, &ScanOptions::for_crs(crs), &mut collector).map_err(invalid_geometry)?;
         match collector.problem {
-            Some(problem) => Err(ScanError::new(0, problem)),
+            Some(problem) => Err(problem),
             None => Ok(collector),
         }
     }
@@ -226,7 +233,7 @@ impl PolygonCollector {
 
         if let Some([from, to]) = long_edge(line, self.in_rings) {
             self.problem.get_or_insert_with(|| {
-                format!(
+                message!(
                     "the edge from longitude {from} to {to} can run either way around the Earth; hint: if it runs through longitude 0, \
                      add a position in between; hint: if it crosses the antimeridian, continue beyond 180, and write -175 as 185; \
                      hint: close a ring around a pole along ±180 and that pole"

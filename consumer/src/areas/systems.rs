@@ -33,9 +33,9 @@ fn check_degrees(areas: &WrittenAreas) -> Result<(), AreaError> {
     }
     Err(area_error(
         "the file",
-        format!(
+        message!(
             "the coordinates look like degrees, and are outside the area of {system}; hint: correct the file with ogr2ogr -a_srs EPSG:4326 FILE.gpkg FILE"
-        ),
+        ).about(geoclaim_common::Setting::Crs),
     ))
 }
 
@@ -59,7 +59,9 @@ impl AreaForms {
         let in_wgs84 = match system.filter(|system| !system.is_local()) {
             Some(system) => system
                 .check_transformable()
-                .map_err(|cause| area_error("the file", format!("{cause}; hint: {TRANSFORM_HINT}")))
+                .map_err(|cause| {
+                    area_error("the file", message!("{cause}; hint: {TRANSFORM_HINT}"))
+                })
                 .and_then(|()| parse_in(text, filter, system.body_crs())),
             None => parse_areas_where(text, filter),
         };
@@ -249,7 +251,7 @@ impl AreaSet {
             Vec::new()
         } else {
             written.transformed().map_err(|cause| {
-                Fault::configuration(format!(
+                Fault::configuration(message!(
                     "cannot use the areas in {system}: {cause}; hint: check their coordinates"
                 ))
             })?
@@ -287,7 +289,7 @@ fn system_mismatch(system: &ReferenceSystem, areas_system: &str) -> Fault {
         ),
         None => format!("give a GeoPackage with areas in that system, or {polygon}"),
     };
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "cannot select by areas in {areas_system}: the dataset is in {system}, which geoclaim cannot transform; hint: {advice}"
     ))
 }

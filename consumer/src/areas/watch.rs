@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, path::Path, sync::Arc, time::Duration};
 
-use geoclaim_common::task::spawn_blocking;
+use geoclaim_common::{Message, task::spawn_blocking};
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use super::{AreaSet, LiveAreas};
@@ -29,7 +29,7 @@ pub enum Reload {
     /// The new areas are in use. Contains their number.
     Loaded(usize),
     /// The file is invalid or unreadable, and the old areas stay in use. Contains the error.
-    Kept(String),
+    Kept(Message),
 }
 
 /// Calls `load`, which may block, whenever the file changes, and passes each result to `report`.
@@ -39,7 +39,7 @@ pub enum Reload {
 /// than `areas` at the start counts as changed, so an edit before this call is not lost.
 pub async fn watch(
     path: &Path,
-    load: impl Fn() -> Result<AreaSet, String> + Clone + Send + 'static,
+    load: impl Fn() -> Result<AreaSet, Message> + Clone + Send + 'static,
     areas: Arc<LiveAreas>,
     report: impl Fn(Reload),
 ) -> Infallible {
@@ -77,7 +77,7 @@ pub async fn watch(
                 report(Reload::Loaded(count));
             }
             Ok(Err(cause)) => report(Reload::Kept(cause)),
-            Err(error) => report(Reload::Kept(error.to_string())),
+            Err(error) => report(Reload::Kept(message!("{error}"))),
         }
         loaded_stamp = last_stamp.clone();
     }
@@ -85,7 +85,7 @@ pub async fn watch(
 
 /// Returns whether the file has the areas that are in use.
 async fn has_areas(
-    load: impl FnOnce() -> Result<AreaSet, String> + Send + 'static,
+    load: impl FnOnce() -> Result<AreaSet, Message> + Send + 'static,
     current_areas: Arc<AreaSet>,
 ) -> bool {
     spawn_blocking(move || {

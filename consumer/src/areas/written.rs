@@ -8,6 +8,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use geo_types::{Coord, LineString, Polygon};
+use geoclaim_common::Message;
 use geoclaim_geometry::{
     Bbox,
     geojson::{GeometryType, Position, ScanError, ScanOptions, Visitor, scan},
@@ -121,7 +122,7 @@ impl WrittenAreas {
     }
 
     /// Returns the areas in WGS 84, as geoclaim transforms features.
-    pub(super) fn transformed(&self) -> Result<Vec<Area>, String> {
+    pub(super) fn transformed(&self) -> Result<Vec<Area>, Message> {
         self.system.check_transformable()?;
         self.areas
             .iter()
@@ -134,7 +135,6 @@ impl WrittenAreas {
                     self.system.body_crs(),
                     None,
                 )
-                .map_err(|error| error.problem)
             })
             .collect()
     }

@@ -20,7 +20,7 @@ mod pieces;
 mod text;
 mod window;
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 use geoclaim_geometry::Bbox;
 pub(crate) use pieces::TextPieces;
 pub(crate) use text::is_clipped;
@@ -38,12 +38,12 @@ pub(crate) fn clip(
     within: &AreaWindows,
     simplify_degrees: Option<f64>,
     max_bytes: u64,
-) -> Result<TextPieces, String> {
+) -> Result<TextPieces, Message> {
     let bbox = bbox_of(state)?;
     // If only a part of the body was fetched, this is the length of that part.
     let length = state.body.bytes().len() as u64;
     if length > max_bytes && is_clipped(state, within, simplify_degrees) {
-        return Err(Setting::BudgetBytes.after(format!(
+        return Err(Setting::BudgetBytes.after(message!(
             "cannot clip a body of {length} bytes: at most {max_bytes} bytes can be clipped in memory; hint: raise the limit, which is half of the memory budget"
         )));
     }
@@ -54,11 +54,11 @@ pub(crate) fn clip(
 ///
 /// # Errors
 /// Returns an error for a state without a position.
-pub(crate) fn bbox_of(state: &FeatureState) -> Result<Bbox, String> {
+pub(crate) fn bbox_of(state: &FeatureState) -> Result<Bbox, Message> {
     state
         .extent
         .bbox
-        .ok_or_else(|| "cannot clip the body: it has no position".to_owned())
+        .ok_or_else(|| message!("cannot clip the body: it has no position"))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use geo::{
     LineString, MultiLineString, MultiPoint, MultiPolygon, Orient as _, Point, Polygon,
     orient::Direction,
 };
+use geoclaim_common::Message;
 use geoclaim_geometry::{
     Bbox,
     extent::EdgeTracker,
@@ -42,7 +43,7 @@ pub(super) struct ClipVisitor<'a> {
     middle: Option<f64>,
     bbox: &'a Bbox,
     done: Option<Geometry>,
-    problem: Option<&'static str>,
+    problem: Option<Message>,
 }
 
 /// Geometry that is being read, with its parts in the area.
@@ -85,7 +86,7 @@ impl<'a> ClipVisitor<'a> {
     /// # Errors
     /// Returns an error if a ring encloses a pole, so that its inside is not defined, or if
     /// clipping needs too much work.
-    pub(super) fn finish(self) -> Result<Option<Geometry>, &'static str> {
+    pub(super) fn finish(self) -> Result<Option<Geometry>, Message> {
         match self.problem {
             Some(problem) => Err(problem),
             None => Ok(self.done),
@@ -161,7 +162,7 @@ impl<'a> ClipVisitor<'a> {
         match step(self) {
             Ok(value) => Some(value),
             Err(problem) => {
-                self.problem = Some(problem);
+                self.problem = Some(problem.into());
                 None
             }
         }
@@ -333,9 +334,9 @@ impl Visitor for ClipVisitor<'_> {
 
         let end = edges.close();
         if end.goes_round || end.may_be_cap {
-            self.problem = Some(
-                "cannot clip a ring that encloses a pole; hint: cut it at ±180 and along the pole",
-            );
+            self.problem = Some(message!(
+                "cannot clip a ring that encloses a pole; hint: cut it at ±180 and along the pole"
+            ));
         }
         self.rings.push(LineString::new(line));
     }

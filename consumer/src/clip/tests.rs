@@ -24,7 +24,7 @@ fn clip(body: &str, area: &str) -> Result<String, String> {
     let area = WholeArea::new(parse_areas(area.as_bytes()).unwrap().remove(0).polygons);
     let state = state(body);
     let within = area.within(&state.extent.bbox.unwrap());
-    let pieces = clip_state(&state, &within, None, u64::MAX)?;
+    let pieces = clip_state(&state, &within, None, u64::MAX).map_err(|why| why.to_string())?;
     Ok(pieces
         .iter()
         .map(|piece| std::str::from_utf8(piece).unwrap())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use geo::Geometry;
+use geoclaim_common::Message;
 use geoclaim_geometry::{
     Bbox,
     extent::EdgeTracker,
@@ -24,10 +25,12 @@ pub(super) fn clipped(
     bbox: &Bbox,
     within: &AreaWindows,
     simplify_degrees: Option<f64>,
-) -> Result<TextPieces, String> {
+) -> Result<TextPieces, Message> {
     let middle = state.extent.crossing_middle();
     if state.extent.suspect && middle.is_none() {
-        return Err("cannot clip the body: an edge spans more than 180 degrees of longitude, so its direction is ambiguous; hint: cut it at ±180".to_owned());
+        return Err(message!(
+            "cannot clip the body: an edge spans more than 180 degrees of longitude, so its direction is ambiguous; hint: cut it at ±180"
+        ));
     }
 
     let body = state.body.bytes();
@@ -50,7 +53,7 @@ pub(super) fn clipped(
 
     // A body can begin with a UTF-8 byte order mark.
     let text = std::str::from_utf8(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body))
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| message!("{error}"))?;
     match state.members.kind {
         GeoJsonType::Geometry(_) => Ok(clipper
             .geometry(text.trim())?
@@ -96,13 +99,13 @@ struct Clipper<'a> {
 
 type MembersByName<'a> = BTreeMap<String, &'a RawValue>;
 
-fn members_of(object: &str) -> Result<MembersByName<'_>, String> {
-    serde_json::from_str(object).map_err(|error| error.to_string())
+fn members_of(object: &str) -> Result<MembersByName<'_>, Message> {
+    serde_json::from_str(object).map_err(|error| message!("{error}"))
 }
 
 impl Clipper<'_> {
     /// Returns the clipped geometry as text; `None` if no part of it is in the area.
-    fn geometry(&self, text: &str) -> Result<Option<TextPieces>, String> {
+    fn geometry(&self, text: &str) -> Result<Option<TextPieces>, Message> {
         if !self.is_clipped {
             let mut whole = TextPieces::default();
             whole.push_part(self.body, text);
@@ -117,7 +120,7 @@ impl Clipper<'_> {
             self.simplify_degrees,
             &self.effort,
         );
-        scan(text.as_bytes(), &self.options, &mut clip).map_err(|error| error.to_string())?;
+        scan(text.as_bytes(), &self.options, &mut clip).map_err(|error| message!("{error}"))?;
         let Some(clipped) = clip.finish()? else {
             return Ok(None);
         };
@@ -147,7 +150,7 @@ impl Clipper<'_> {
     }
 
     /// Returns a feature with its clipped geometry, and whether any part of it is in the area.
-    fn feature(&self, text: &str) -> Result<(TextPieces, bool), String> {
+    fn feature(&self, text: &str) -> Result<(TextPieces, bool), Message> {
         let members = members_of(text)?;
         let non_null = |name: &str| {
             members
@@ -174,13 +177,13 @@ impl Clipper<'_> {
     }
 
     /// Returns a collection of the features that have a part in the area.
-    fn collection(&self, text: &str) -> Result<TextPieces, String> {
+    fn collection(&self, text: &str) -> Result<TextPieces, Message> {
         let members = members_of(text)?;
         let features = members
             .get("features")
             .map_or("[]", |features| features.get());
         let features: Vec<&RawValue> =
-            serde_json::from_str(features).map_err(|error| error.to_string())?;
+            serde_json::from_str(features).map_err(|error| message!("{error}"))?;
 
         let mut collection =
             TextPieces::from(r#"{"type":"FeatureCollection","features":["#.to_owned());

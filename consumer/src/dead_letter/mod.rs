@@ -88,9 +88,9 @@ impl DeadLetters {
     ) -> Result<(), Fault> {
         let position = format!("{}/{}/{}", origin.topic, origin.partition, origin.offset);
         let Some(sink) = &self.sink else {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot apply {position}: {}; hint: set a topic for dead letters to skip such records",
-                failed.fault.message()
+                failed.fault.message.without_settings()
             )));
         };
 
@@ -133,7 +133,7 @@ impl DeadLetters {
         written.map_err(|error| {
             let what = format!("cannot write the dead letter of {position}: {error}");
             let detail =
-                format!("{what}; the offset stays before the record, so that it is not lost");
+                message!("{what}; the offset stays before the record, so that it is not lost");
             Fault::new(error.kind, detail).caused_by(&error)
         })
     }

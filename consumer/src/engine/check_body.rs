@@ -33,7 +33,9 @@ pub(super) fn crs_of(envelope: &Envelope) -> Result<BodyCrs, Fault> {
     reproject::of_published(&envelope.crs)
         .map(|epsg| epsg.map_or(BodyCrs::IgnoredMember, BodyCrs::Epsg))
         .map_err(|problem| {
-            Fault::malformed(format!("cannot compare the body with the areas: {problem}"))
+            Fault::malformed(message!(
+                "cannot compare the body with the areas: {problem}"
+            ))
         })
 }
 
@@ -214,7 +216,7 @@ fn measure_body(body: &[u8], options: &MeasureOptions) -> Result<(Extent, Member
 }
 
 fn invalid_geojson(error: ScanError) -> Fault {
-    Fault::malformed(format!("invalid GeoJSON: {error}"))
+    Fault::malformed(message!("invalid GeoJSON: {error}"))
 }
 
 /// Checks bbox, cells and vertex count. Members that the envelope does not have are not checked.
@@ -228,7 +230,7 @@ fn check_extent(
     if let Some(declared) = envelope.vertex_count
         && declared != extent.vertex_count
     {
-        let detail = format!(
+        let detail = message!(
             "the envelope declares {declared} vertices, the body has {}",
             extent.vertex_count
         );
@@ -257,7 +259,7 @@ fn check_extent(
 
     let actual = extent.bbox.map(|bbox| bbox.to_string()).unwrap_or_default();
     let detail =
-        format!("the envelope's bbox {declared} does not contain the body's bbox {actual}");
+        message!("the envelope's bbox {declared} does not contain the body's bbox {actual}");
     Err(Fault::new(FaultKind::Mismatch, detail))
 }
 

@@ -97,7 +97,7 @@ impl EngineContext {
         };
 
         ticket.wait_for(Awaited::DeadLetter);
-        trace::fail(ticket.span(), &failure.fault.detail);
+        trace::fail(ticket.span(), &failure.fault.message);
         // The feature has its dead letter, and is still listed as failed. This outcome is not counted.
         if self.rows == Some(RowPurpose::Retry) {
             let id = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());

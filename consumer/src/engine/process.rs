@@ -106,7 +106,7 @@ impl EngineContext {
             compare()
         } else {
             task::spawn_blocking(compare).await.unwrap_or_else(|error| {
-                Err(Fault::malformed(format!("cannot check the body: {error}")))
+                Err(Fault::malformed(message!("cannot check the body: {error}")))
             })
         };
 

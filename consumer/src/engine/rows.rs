@@ -164,9 +164,9 @@ impl Consumer {
         }
         tasks.update_gauges();
         if has_unfinished.load(Ordering::Relaxed) {
-            return Err(Fault::unavailable(
-                "cannot load the state: a feature was left unfinished; hint: run the consumer again",
-            ));
+            return Err(Fault::unavailable(message!(
+                "cannot load the state: a feature was left unfinished; hint: run the consumer again"
+            )));
         }
         Ok(tasks.row_faults())
     }

@@ -56,7 +56,7 @@ fn in_task(
 ) -> BoxFuture<'static, Result<RecordResult, Fault>> {
     Box::pin(spawned(work).map(|result| {
         result.map_err(|error| {
-            Fault::unavailable(format!("cannot fetch the body: its task failed: {error}"))
+            Fault::unavailable(message!("cannot fetch the body: its task failed: {error}"))
         })?
     }))
 }

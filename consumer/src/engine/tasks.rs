@@ -166,7 +166,7 @@ impl ConsumerTasks {
                 Ok(Err(fault)) => return Some(fault),
                 Err(error) if error.is_cancelled() => {}
                 Err(error) => {
-                    return Some(Fault::unavailable(format!(
+                    return Some(Fault::unavailable(message!(
                         "cannot continue: a task of the consumer failed: {error}; hint: start the consumer again"
                     )));
                 }

@@ -36,7 +36,7 @@ impl GeoPackageLedger {
         let path = path.as_ref();
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = connect_with_timeout(path, flags).map_err(|error| {
-            Fault::configuration(format!("cannot read {}: {error}", path.display()))
+            Fault::configuration(message!("cannot read {}: {error}", path.display()))
                 .caused_by(&error)
         })?;
         Ok(Self {
@@ -87,7 +87,7 @@ async fn blocking<T: Send + 'static>(
     query: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
 ) -> Result<T, Fault> {
     task::blocking(move || Ok(query())).await?.map_err(|error| {
-        Fault::unavailable(format!("cannot read the GeoPackage: {error}")).caused_by(&error)
+        Fault::unavailable(message!("cannot read the GeoPackage: {error}")).caused_by(&error)
     })
 }
 

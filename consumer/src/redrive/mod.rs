@@ -155,7 +155,7 @@ fn without_value(letter: &Letter) -> Fault {
     );
     Fault::new(
         FaultKind::TooLarge,
-        format!("{what} until the retention of that topic ends"),
+        message!("{what} until the retention of that topic ends"),
     )
 }
 
@@ -369,7 +369,7 @@ impl Redrive {
         if letter.topic != *topic {
             report.of_another_topic += 1;
             return Some(
-                Fault::configuration(format!(
+                Fault::configuration(message!(
                     "the record came from topic {}; hint: name that topic to redrive it there",
                     letter.topic
                 ))
@@ -381,7 +381,7 @@ impl Redrive {
             report.too_often += 1;
             return Some(Fault::new(
                 FaultKind::Rejected,
-                format!(
+                message!(
                     "the record has had redrive {}, and gets no further one",
                     letter.redrives
                 ),
@@ -397,7 +397,7 @@ impl Redrive {
             .map_or(Duration::MAX, |original| self.clock.now().since(original));
         if age > retention {
             report.too_old += 1;
-            let detail = format!(
+            let detail = message!(
                 "the record is older than the ledger retention of {}",
                 short_duration(retention)
             );
@@ -424,7 +424,7 @@ impl Redrive {
             FaultKind::Unavailable | FaultKind::Configuration => Err(fault),
             FaultKind::Missing => {
                 report.body_missing += 1;
-                let detail = format!(
+                let detail = message!(
                     "the body is still missing; hint: restore {}, or publish the feature again",
                     claim.key()
                 );

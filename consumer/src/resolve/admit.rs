@@ -80,9 +80,10 @@ impl BodyBudgets {
         least_bytes: u64,
     ) -> Result<BodyReservation, Fault> {
         if claim.length > self.max_bytes {
-            let detail = format!(
+            let detail = message!(
                 "cannot fetch a body of {} bytes: the maximum is {} bytes; hint: raise it",
-                claim.length, self.max_bytes
+                claim.length,
+                self.max_bytes
             );
             return Err(Fault::new(FaultKind::TooLarge, detail).about(Setting::BodyBytes));
         }
@@ -90,7 +91,7 @@ impl BodyBudgets {
         if sink_bytes > budget_bytes + budget_bytes.min(limits::MEMORY_SLACK_BYTES) / 2 {
             return Err(Fault::new(
                 FaultKind::TooLarge,
-                format!(
+                message!(
                     "cannot apply a body of {} bytes: the sink needs {sink_bytes} bytes of memory for it, and may use {budget_bytes}; hint: raise the memory budget",
                     claim.length
                 ),

@@ -61,7 +61,7 @@ impl BodyCache {
         let folder = directory.join(FOLDER);
         let cache_fault = |error: &(dyn std::error::Error + 'static)| {
             let directory = directory.display();
-            Fault::configuration(format!("cannot use {directory} as a cache: {error}"))
+            Fault::configuration(message!("cannot use {directory} as a cache: {error}"))
                 .caused_by(error)
         };
         fs::create_dir_all(&folder).map_err(|error| cache_fault(&error))?;

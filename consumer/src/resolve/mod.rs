@@ -158,7 +158,7 @@ impl Resolver {
 
         // Fetches are shared by digest, so the body can be that of an envelope with another length.
         if shared_body.body.claim().length != claim.length {
-            let detail = format!(
+            let detail = message!(
                 "cannot use the body: it has {} bytes, but the envelope declares {}",
                 shared_body.body.claim().length,
                 claim.length
@@ -308,7 +308,7 @@ impl Resolver {
                 Ok(Some(body)) => return Ok(body),
                 Ok(None) => Fault::unavailable("cannot keep the body: the fetch returned no bytes"),
                 Err(fault) if fault.kind == FaultKind::Missing => {
-                    Fault::new(fault.kind, format!("the store has no {}", claim.key()))
+                    Fault::new(fault.kind, message!("the store has no {}", claim.key()))
                 }
                 Err(fault) => fault,
             };
@@ -340,9 +340,9 @@ impl Resolver {
                 FaultAction::RetryNow => Duration::ZERO,
                 // The store refuses this body only, so the settings are right: do not stop.
                 FaultAction::Stop if refuses_only(&self.store, &claim.key(), &fault).await => {
-                    let detail = format!(
+                    let detail = message!(
                         "cannot fetch the body: the store refuses it: {}",
-                        fault.detail
+                        fault.message
                     );
                     let fault = Fault::new(FaultKind::Missing, detail).caused_by(&fault);
                     return Err(FetchFailure::Never(FinalFault { fault, attempts }));

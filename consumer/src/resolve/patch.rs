@@ -106,7 +106,7 @@ impl Resolver {
             .saturating_add(claim.length);
         let budget_bytes = self.budgets.memory_bytes();
         if needed_bytes > budget_bytes {
-            let detail = format!(
+            let detail = message!(
                 "cannot apply the patch: with its base and its result, it needs {needed_bytes} bytes of memory, and may use {budget_bytes}; hint: raise the memory budget"
             );
             return Err(Fault::new(FaultKind::TooLarge, detail));
@@ -195,7 +195,7 @@ impl Resolver {
             task::spawn_blocking(move || apply_patch(&bytes, base.bytes(), claim, spool.as_ref()))
                 .await
                 .map_err(|error| {
-                    Fault::unavailable(format!("cannot apply the patch: {error}"))
+                    Fault::unavailable(message!("cannot apply the patch: {error}"))
                 })??;
 
         histogram!(metrics::FETCH_DURATION).record(started.elapsed());

@@ -180,7 +180,7 @@ impl Effect {
         if effects.len() == changes {
             return Ok(());
         }
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot finish a batch: the sink has returned {} effects for {changes} changes; hint: return one effect for each change, in their order",
             effects.len()
         )))

@@ -15,7 +15,9 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use geoclaim_common::{Fault, FaultKind, limits, stream::PartitionProgress, task, telemetry};
+use geoclaim_common::{
+    Fault, FaultKind, Message, ToMessage, limits, stream::PartitionProgress, task, telemetry,
+};
 use geoclaim_geometry::{extent::measure, geojson::BodyCrs};
 
 use super::{
@@ -91,7 +93,7 @@ impl ClippingSink {
                 Ok(Some(clipped)) => change.kind = ChangeKind::Upsert(Box::new(clipped)),
                 Ok(None) => {}
                 Err(why) if matches!(state.body, BodyBytes::Partial(_)) => {
-                    return Err(Fault::configuration(format!(
+                    return Err(Fault::configuration(message!(
                         "{why}; hint: pass features that were fetched in part to `prepare_part` first"
                     )));
                 }
@@ -116,7 +118,7 @@ impl ClippingSink {
 
     /// Checks that the other sink has enough memory for a whole feature. The consumer has reserved
     /// only as much as clipping needs.
-    fn check_memory(&self, state: &FeatureState, why: &str) -> Result<(), Fault> {
+    fn check_memory(&self, state: &FeatureState, why: impl ToMessage) -> Result<(), Fault> {
         let length = state.body.bytes().len() as u64;
         let needed = self
             .sink
@@ -125,14 +127,14 @@ impl ClippingSink {
         if needed <= allowed {
             return Ok(());
         }
-        let detail = format!(
+        let detail = message!(
             "{why}; cannot store the whole feature either: the sink needs {needed} bytes of memory, and may use {allowed}"
         );
         Err(Fault::new(FaultKind::Rejected, detail))
     }
 
     /// Clips a state on another thread, as [`clip_state`] does.
-    async fn clip_state(&self, state: &FeatureState) -> Result<Option<FeatureState>, String> {
+    async fn clip_state(&self, state: &FeatureState) -> Result<Option<FeatureState>, Message> {
         if stays_whole(state, self.keeps_crs) {
             return Ok(None);
         }
@@ -142,7 +144,9 @@ impl ClippingSink {
         let clipping = task::spawn_blocking(move || clip_state(&state, max_bytes));
         // If the overlay panics, the process continues.
         clipping.await.unwrap_or_else(|error| {
-            Err(format!("cannot clip the body: the overlay failed: {error}"))
+            Err(message!(
+                "cannot clip the body: the overlay failed: {error}"
+            ))
         })
     }
 }
@@ -168,7 +172,7 @@ pub fn clipped_at_once(
     let clipped = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         clip_state(&state, max_bytes)
     }));
-    match clipped.unwrap_or_else(|_| Err("cannot clip the body: the overlay failed".to_owned())) {
+    match clipped.unwrap_or_else(|_| Err("cannot clip the body: the overlay failed".into())) {
         Ok(Some(clipped)) => (!is_clipped_away(&clipped)).then_some(clipped),
         Ok(None) => Some(state),
         Err(why) => {
@@ -179,7 +183,7 @@ pub fn clipped_at_once(
 }
 
 /// Clips a state to all areas near it. Returns `None` if it lies entirely within them.
-fn clip_state(state: &FeatureState, max_bytes: u64) -> Result<Option<FeatureState>, String> {
+fn clip_state(state: &FeatureState, max_bytes: u64) -> Result<Option<FeatureState>, Message> {
     let bbox = bbox_of(state)?;
     // A point on the border in its own CRS can be just outside it in WGS 84, so it is never clipped.
     let is_matched_point =
@@ -199,7 +203,7 @@ fn clip_state(state: &FeatureState, max_bytes: u64) -> Result<Option<FeatureStat
 
     let text = clip(state, &within, None, max_bytes)?.to_bytes();
     let (extent, members) =
-        measure(&text, &Default::default()).map_err(|error| error.to_string())?;
+        measure(&text, &Default::default()).map_err(|error| message!("{error}"))?;
     let body = ClippedBody {
         text,
         claim: state.body.claim(),
@@ -268,7 +272,7 @@ impl Sink for ClippingSink {
 
     /// Clips the part. A feature that cannot be clipped is stored whole, so the consumer must fetch
     /// it.
-    async fn prepare_part(&self, state: Box<FeatureState>) -> Result<Box<FeatureState>, String> {
+    async fn prepare_part(&self, state: Box<FeatureState>) -> Result<Box<FeatureState>, Message> {
         Ok(self.clip_state(&state).await?.map_or(state, Box::new))
     }
 

@@ -60,10 +60,10 @@ impl ForeignEntry {
     /// Returns the effect of a change that must not touch the feature; `None` if that has no row.
     pub(super) fn refusal(&self, change: &Change) -> Option<Effect> {
         self.has_row.then(|| match change.state() {
-            Some(_) => Effect::Rejected(format!(
+            Some(_) => Effect::Rejected(message!(
                 "cannot store the feature: its row belongs to the owner {}; hint: if that owner is meant, use its name and its topic; hint: otherwise use another layer, or remove that owner (geoclaim owners)",
                 self.owner
-            )),
+            ).sentence()),
             None => Effect::NotStored,
         })
     }

@@ -202,7 +202,7 @@ impl Sink for LineSink {
             let mut state = state.lock();
             state.apply_batch(&batch).map_err(|error| {
                 state.out.lock().has_failed = true;
-                let detail = format!("cannot write features to the output: {error}");
+                let detail = message!("cannot write features to the output: {error}");
                 // Also a full disk stops the job, because the output can end within a line.
                 Fault::configuration(detail)
                     .caused_by(&error)

@@ -54,7 +54,7 @@ mod wkb;
 use std::{any::Any, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, stream::PartitionProgress};
+use geoclaim_common::{Fault, Message, stream::PartitionProgress};
 
 pub use bookkeeping::{Bookkeeping, OwnerKey, StoredOwner};
 pub use bookmark::{Bookmark, BookmarkMove};
@@ -183,7 +183,7 @@ pub trait Sink: Any + Send + Sync + std::fmt::Debug {
     ///
     /// # Errors
     /// Returns the reason why the sink needs the whole feature. The consumer then fetches it.
-    async fn prepare_part(&self, state: Box<FeatureState>) -> Result<Box<FeatureState>, String> {
+    async fn prepare_part(&self, state: Box<FeatureState>) -> Result<Box<FeatureState>, Message> {
         Ok(state)
     }
 

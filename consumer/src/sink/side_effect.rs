@@ -159,7 +159,7 @@ impl SideEffectSink {
                 SideEffectStatus::Done(result) => return Ok(result),
                 SideEffectStatus::NotDone => {}
                 SideEffectStatus::Unknown => {
-                    return Err(Fault::unavailable(format!(
+                    return Err(Fault::unavailable(message!(
                         "cannot determine whether the side effect {key:?} has happened"
                     )));
                 }

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{Digest, Fault, Setting, message::unmarked};
+use geoclaim_common::{Digest, Fault, Setting, ToMessage};
 use parking_lot::Mutex;
 
 use super::{DEFAULT_LAYER, attributes::quoted};
@@ -109,14 +109,14 @@ impl LayerTables {
         if name.contains('.') {
             return Err(unusable(
                 layer,
-                "it has more than one dot; hint: give TABLE or SCHEMA.TABLE",
+                message!("it has more than one dot; hint: give TABLE or SCHEMA.TABLE"),
             ));
         }
         // It would end the quotes around a migration step.
         if layer.contains("$$") {
             return Err(unusable(
                 layer,
-                "the name contains $$; hint: choose another name",
+                message!("the name contains $$; hint: choose another name"),
             ));
         }
         check(layer, name, &["geoclaim_", "pg_"])?;
@@ -282,13 +282,13 @@ impl LayerTables {
     /// Returns the error for a table with the name of the layer that no sink has created.
     pub fn taken(&self) -> Fault {
         self.unusable(
-            "a table with this name exists, and geoclaim has not created it; hint: choose another name, or rename the table",
+            message!("a table with this name exists, and geoclaim has not created it; hint: choose another name, or rename the table"),
         )
     }
 
     /// Returns the error for a layer that the other of the two commands keeps.
     pub fn kept_by(&self, command: &str) -> Fault {
-        self.unusable(&format!(
+        self.unusable(message!(
             "it belongs to {command}; hint: update it with {command}, or choose another name"
         ))
     }
@@ -296,23 +296,23 @@ impl LayerTables {
     /// Returns the error for a layer that must exist, and is none of the `present` ones.
     pub(super) fn absent(&self, present: &[String]) -> Fault {
         if present.is_empty() {
-            return self.unusable("the sink has no such layer, and no other one; hint: check the sink, or consume into it");
+            return self.unusable(message!("the sink has no such layer, and no other one; hint: check the sink, or consume into it"));
         }
-        self.unusable(&Setting::inert(format!(
+        self.unusable(&format!(
             "the sink has no such layer; it has: {}",
             present.join(", ")
-        )))
+        ))
     }
 
     /// Returns the error for a layer that cannot be read before it is migrated.
-    pub(super) fn outdated(&self, cause: &str) -> Fault {
-        let cause = unmarked(cause);
-        self.unusable(&format!(
+    pub(super) fn outdated(&self, cause: impl ToMessage) -> Fault {
+        let cause = cause.to_message().sentence();
+        self.unusable(message!(
             "it cannot be read as it is ({cause}); hint: if an earlier release has written it, upgrade it with one run of consume, or of verify with a repair"
         ))
     }
 
-    fn unusable(&self, why: &str) -> Fault {
+    fn unusable(&self, why: impl ToMessage) -> Fault {
         match &self.schema {
             Some(schema) => unusable(&format!("{schema}.{}", self.name), why),
             None => unusable(&self.name, why),
@@ -360,12 +360,12 @@ fn check(layer: &str, name: &str, reserved: &[&str]) -> Result<(), Fault> {
     };
     Err(unusable(
         layer,
-        &format!("{why}; hint: choose another name"),
+        message!("{why}; hint: choose another name"),
     ))
 }
 
-fn unusable(layer: &str, why: &str) -> Fault {
-    Fault::configuration(format!("cannot use the layer {layer:?}: {why}")).about(Setting::Layer)
+fn unusable(layer: &str, why: impl ToMessage) -> Fault {
+    Fault::configuration(message!("cannot use the layer {layer:?}: {why}")).about(Setting::Layer)
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl GeoPackageFeatures {
 }
 
 fn failed(path: &Path, error: &rusqlite::Error) -> Fault {
-    Fault::configuration(format!("cannot read {}: {error}", path.display())).caused_by(error)
+    Fault::configuration(message!("cannot read {}: {error}", path.display())).caused_by(error)
 }
 
 fn feature_in(row: &Row<'_>) -> rusqlite::Result<StoredFeature> {

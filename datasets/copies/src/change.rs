@@ -308,7 +308,7 @@ impl TableStatus {
     /// Parses the text of a status. `table` names its bookkeeping table in the error.
     pub(crate) fn parse(table: &str, text: Option<&str>) -> Result<Self, Fault> {
         serde_json::from_str(text.unwrap_or_default()).map_err(|why| {
-            let detail = format!(
+            let detail = message!(
                 "cannot read the table {table}: {why}; hint: upgrade geoclaim, or drop this table and its layer, and pull again"
             );
             Fault::malformed(detail)

@@ -75,7 +75,7 @@ impl TableColumns {
             .find(|name| self.dialect.has(&self.wanted, name))
         {
             Some(name) => {
-                let detail = format!(
+                let detail = message!(
                     "cannot change the columns of the layer {layer:?}: it now needs the name of the column {name:?}, which was added by hand; hint: rename or drop that column, and pull again"
                 );
                 Err(Fault::new(FaultKind::Rejected, detail))
@@ -179,7 +179,7 @@ pub(crate) fn renamed<'a>(steps: &'a [Renaming], mut name: &'a str) -> &'a str {
 
 /// Returns the error for something of the user that a change of the columns would break.
 pub(crate) fn blocked_change_fault(layer: &str, object: &str) -> Fault {
-    let detail = format!(
+    let detail = message!(
         "cannot change the columns of the layer {layer:?}: the {object} does not work with the new ones; hint: drop or change it, and pull again"
     );
     Fault::new(FaultKind::Rejected, detail)

@@ -59,7 +59,7 @@ impl GroupChange<'_> {
         match new_layers
             .find(|layer| is_table_of_qgis(layer.rsplit('.').next().unwrap_or_default()))
         {
-            Some(layer) => Err(Fault::configuration(format!(
+            Some(layer) => Err(Fault::configuration(message!(
                 "cannot write the layer {layer:?}: QGIS would run code from a table of this name; hint: leave out that table, or give its layer another name"
             ))),
             None => Ok(()),
@@ -98,7 +98,7 @@ impl GroupChange<'_> {
 
 /// Returns the error for a layer that must go, although something of the user needs it.
 pub(crate) fn blocked_drop_fault(layer: &str, object: &str) -> Fault {
-    let detail = format!(
+    let detail = message!(
         "cannot drop the layer {layer:?}, whose table the copy no longer gets: {object} would be lost or broken; the copy is unchanged; hint: rename the layer to keep it (with the new name of its table, it goes on following that), or remove that, and pull again"
     );
     Fault::new(FaultKind::Rejected, detail)

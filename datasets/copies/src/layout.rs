@@ -282,7 +282,7 @@ impl TableLayout {
         }
         let number = row.id.parse::<i64>().map_err(|_| {
             let id = &row.id;
-            let detail = format!("cannot write the feature {id:?}: its id for the column {name:?} is no {kind}; hint: push the dataset again");
+            let detail = message!("cannot write the feature {id:?}: its id for the column {name:?} is no {kind}; hint: push the dataset again");
             Fault::new(FaultKind::Mismatch, detail)
         })?;
         Ok(Cell::Whole(number.into()))

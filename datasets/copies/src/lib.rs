@@ -29,6 +29,9 @@
     allow(dead_code, unused_imports)
 )]
 
+#[macro_use(message)]
+extern crate geoclaim_common;
+
 mod change;
 mod columns;
 mod described;

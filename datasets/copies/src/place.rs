@@ -138,6 +138,8 @@ fn wait<T>(work: impl Future<Output = T>) -> T {
 }
 
 fn not_compiled() -> Fault {
-    let detail = "cannot use the copy: its kind is not compiled in; hint: build with the Cargo feature gpkg or postgis";
+    let detail = message!(
+        "cannot use the copy: its kind is not compiled in; hint: build with the Cargo feature gpkg or postgis"
+    );
     Fault::configuration(detail).about(Setting::CargoFeatures)
 }

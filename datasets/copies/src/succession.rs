@@ -172,7 +172,7 @@ impl<'a, 'c> Succession<'a, 'c> {
     pub(crate) fn finish(self, layer: &str) -> Result<RowPairing, Fault> {
         let new_rows = self.new_rows()?;
         let Some(pairs) = self.pair(&new_rows) else {
-            let detail = format!(
+            let detail = message!(
                 "cannot pull into the layer {layer:?}: its ids now come from another place, and your own columns or tables have values for rows whose features cannot be found again; the copy is unchanged; hint: pull into a new layer and move your values there, or remove them and pull again"
             );
             return Err(Fault::new(FaultKind::Rejected, detail));

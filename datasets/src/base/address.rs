@@ -16,7 +16,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
     if (1..=200).contains(&name.len()) && !name.starts_with('.') && has_plain_letters {
         return Ok(());
     }
-    let detail = format!(
+    let detail = message!(
         "cannot use {name:?} as the name of a dataset; hint: use up to 200 letters, digits, \".\", \"_\" and \"-\""
     );
     Err(Fault::configuration(detail).about(Setting::Topic))
@@ -93,7 +93,7 @@ impl DatasetAddress {
             return Ok(());
         }
         let name = &self.name;
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot write to the dataset {name}: an http(s) URL is read-only; hint: give the directory or the bucket that the server offers, such as DIR/{RELEASES}/{name}/ or s3://BUCKET/{RELEASES}/{name}/"
         )))
     }
@@ -105,11 +105,12 @@ impl FromStr for DatasetAddress {
     fn from_str(text: &str) -> Result<Self, Fault> {
         // The message lacks the text, which can contain a password.
         let address = Self::split(text).ok_or_else(|| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot use the address of the dataset: it does not end with {RELEASES}/NAME/; hint: write STORE/{RELEASES}/NAME/, or give the address of a whole store as the store"
             ))
         })?;
-        check_name(&address.name).map_err(|fault| Fault::configuration(fault.message()))?;
+        check_name(&address.name)
+            .map_err(|fault| Fault::configuration(fault.message.without_settings()))?;
         Ok(address)
     }
 }
@@ -153,9 +154,12 @@ mod tests {
             "https://h/?a=/releases/b",
         ] {
             let fault = text.parse::<DatasetAddress>().err().unwrap();
-            assert!(fault.detail.contains("does not end with"), "{text}");
+            assert!(fault.to_string().contains("does not end with"), "{text}");
         }
         let fault = "a/releases/%2E%2E".parse::<DatasetAddress>().err().unwrap();
-        assert!(fault.detail.contains("as the name of a dataset"), "{fault}");
+        assert!(
+            fault.to_string().contains("as the name of a dataset"),
+            "{fault}"
+        );
     }
 }

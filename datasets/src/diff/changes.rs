@@ -270,7 +270,7 @@ fn cast_to_common_columns(rows: &Rows, columns: &Arc<[Column]>) -> Result<Rows, 
 
     rows.conformed(columns).map_err(|(_, unfit)| {
         let name = &columns[unfit.column].name;
-        Fault::malformed(format!(
+        Fault::malformed(message!(
             "cannot compare the column {name:?}: its type has changed, and no type holds {} and the other values; hint: choose the other columns",
             unfit.value
         ))

@@ -277,9 +277,9 @@ impl TableDiff {
         if !self.is_withheld {
             return Ok(());
         }
-        Err(Fault::configuration(
-            "cannot show the features: the dataset withholds their table or their ids by now; hint: if you need them, export each release",
-        ))
+        Err(Fault::configuration(message!(
+            "cannot show the features: the dataset withholds their table or their ids by now; hint: if you need them, export each release"
+        )))
     }
 
     /// Keeps what the `latest` release withholds out of the listings of this one table. `sides`

@@ -194,7 +194,7 @@ impl DiffStart {
                 };
 
                 let Some(release) = files.release_if_kept(parent).await? else {
-                    let detail = format!(
+                    let detail = message!(
                         "cannot compare release {} with the one before: that is no longer kept; hint: keep more releases",
                         new.number
                     );
@@ -220,16 +220,17 @@ impl DiffStart {
 /// Returns the error for a source that lacks the release which the caller has.
 fn missing_cursor_release(number: u64, latest: u64, has_other_release: bool) -> Fault {
     let cause = if has_other_release {
-        "the source has another release with that number, so the dataset was restored or made anew"
-            .to_owned()
+        message!(
+            "the source has another release with that number, so the dataset was restored or made anew"
+        )
     } else if number > latest {
-        format!(
+        message!(
             "the latest one is {latest}; hint: if no cache is behind, the dataset was restored or made anew"
         )
     } else {
-        "it is no longer kept".to_owned()
+        "it is no longer kept".into()
     };
-    let detail = format!(
+    let detail = message!(
         "cannot give the changes since release {number}: {cause}; hint: discard what you have, and begin again with 0, which gives all features as added"
     );
     Fault::new(FaultKind::Missing, detail)

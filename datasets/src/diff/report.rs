@@ -295,9 +295,9 @@ impl TableDiff {
         let format = ExportFormat::of_path(path)?;
         let diff = self.of_first_table();
         if diff.withheld_geometries.contains(&true) {
-            return Err(Fault::configuration(
-                "cannot write the geometries: they come from columns that the dataset withholds by now; hint: write a .csv file, or export each release",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot write the geometries: they come from columns that the dataset withholds by now; hint: write a .csv file, or export each release"
+            )));
         }
 
         let mut file = draft_of(path)?;

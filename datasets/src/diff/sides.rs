@@ -289,7 +289,7 @@ impl ReadSide {
             )
             .await?;
         if let Some(first) = report.first_fault {
-            let detail = format!(
+            let detail = message!(
                 "cannot compare the feature {first}; hint: check that the store gives its body"
             );
             return Err(Fault::new(FaultKind::Corrupt, detail).caused_by(&first));

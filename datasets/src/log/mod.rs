@@ -78,9 +78,9 @@ impl LogJob {
         let (files, latest, reading, traffic) = self.read.open_dataset().await?;
         let has_filter = reading.choice.filter.is_some() || !selection.filters.is_empty();
         if reading.areas.is_some() || has_filter {
-            return Err(Fault::configuration(
-                "cannot list the versions of a feature within areas or a filter: the id alone chooses it; hint: leave them out",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot list the versions of a feature within areas or a filter: the id alone chooses it; hint: leave them out"
+            )));
         }
 
         let work = async {
@@ -159,7 +159,7 @@ impl KeptHistory {
                     .filter_map(|release| release.table(name))
                     .any(|table| table.schema.column(column).is_some());
                 if !exists {
-                    let detail = format!(
+                    let detail = message!(
                         "cannot choose the column {column:?}: no kept release has it; hint: check its name"
                     );
                     return Err(in_table(name, Fault::configuration(detail)));
@@ -242,6 +242,6 @@ fn no_feature(id: &str, oldest: u64, latest: u64, has_withheld_ids: bool) -> Fau
     } else {
         format!("releases {oldest} to {latest} lack it, and no earlier one is kept")
     };
-    let detail = format!("cannot find the feature {id:?}: {cause}");
+    let detail = message!("cannot find the feature {id:?}: {cause}");
     Fault::new(FaultKind::Missing, detail)
 }

@@ -1,6 +1,6 @@
 //! Advises a user who has given the name of a feature instead of its id.
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Message};
 use geoclaim_shard::plumbing::Worker;
 
 use crate::{
@@ -45,7 +45,7 @@ pub(super) fn advice(
     tables: &[String],
     text: &str,
     worker: &Worker,
-) -> String {
+) -> Message {
     let named: Vec<NamedTable<'_>> = tables
         .iter()
         .filter_map(|name| NamedTable::of(latest.table(name)?))
@@ -61,7 +61,7 @@ pub(super) fn advice(
         }
     }
     if matches.is_empty() {
-        return search_command(named.first(), text);
+        return search_command(named.first(), text).into();
     }
 
     matches.sort_by_key(|candidate| !candidate.is_exact);
@@ -75,8 +75,8 @@ pub(super) fn advice(
         listed.join(", ")
     );
     match matches.len() - listed.len() {
-        0 => ids,
-        more => format!(
+        0 => ids.into(),
+        more => message!(
             "{ids}, and {more} more; hint: {}",
             search_command(named.first(), text)
         ),
@@ -125,7 +125,7 @@ fn is_word_letter(letter: char) -> bool {
 
 /// Returns advice with a command that looks up the id. No character of the data that a shell would
 /// interpret gets into it.
-fn search_command(named: Option<&NamedTable<'_>>, text: &str) -> String {
+fn search_command(named: Option<&NamedTable<'_>>, text: &str) -> Message {
     const EARLIER: &str = "and for a deleted feature, replace latest by an earlier number";
 
     let shell_safe = named.filter(|named| {
@@ -137,7 +137,7 @@ fn search_command(named: Option<&NamedTable<'_>>, text: &str) -> String {
             .all(is_word_letter)
     });
     let Some(NamedTable { table, column }) = shell_safe else {
-        return format!(
+        return message!(
             "look up its id in the column feature_id, {EARLIER}:\n  geoclaim diff DATASET-URL 0 latest --output features.csv"
         );
     };
@@ -150,7 +150,7 @@ fn search_command(named: Option<&NamedTable<'_>>, text: &str) -> String {
     let pattern = text
         .trim()
         .replace(|letter| !is_word_letter(letter) && letter != ' ', "_");
-    format!(
+    message!(
         "look up its id by its name, {EARLIER}:\n  geoclaim diff DATASET-URL 0 latest --all{tables} --where \"{column} ILIKE '%{pattern}%'\""
     )
 }

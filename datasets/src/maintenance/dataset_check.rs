@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use geoclaim_common::{
-    Fault, FaultKind, retention::bar_sweeps_without_releases, store::open_source,
+    Fault, FaultKind, Message, retention::bar_sweeps_without_releases, store::open_source,
 };
 use geoclaim_shard::{
     Connection,
@@ -62,7 +62,7 @@ pub struct CheckedDataset {
     /// Paths of the files that this job has mended or given up.
     pub repaired: Vec<String>,
     /// What may be damage, but cannot be proven to be.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Message>,
 }
 
 /// A result, and what a repair needs to know.
@@ -350,7 +350,7 @@ async fn check_auxiliary_files(
         let dataset = report.topic.clone();
         report
             .warnings
-            .push(Notice::RetentionUnknown { dataset }.to_string());
+            .push(Notice::RetentionUnknown { dataset }.to_string().into());
     }
 
     // Earlier versions spell the entry in other ways. A reader need not have access to it.

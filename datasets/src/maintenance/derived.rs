@@ -2,7 +2,7 @@
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
-    Fault,
+    Fault, Message,
     store::{self, layout::RELEASES},
 };
 use object_store::{ObjectStoreExt as _, path::Path};
@@ -46,7 +46,7 @@ fn download_lengths(summary: ListedDataset) -> impl Iterator<Item = (Path, u64)>
 pub(super) async fn site_damage(
     files: &ReleaseFiles,
     sizes: Option<&FileSizes>,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Message>,
 ) -> Result<Vec<DamagedFile>, Fault> {
     // Damaged settings have a report of their own.
     let settings = files.settings().await.unwrap_or_default();
@@ -98,7 +98,7 @@ pub(super) async fn site_damage(
     for key in to_probe {
         match probe_file(files, &key).await? {
             Some(FileFlaw::Wrong) if store_pages.contains(&key) => {
-                warnings.push(format!("{key} is empty; unless it is yours, delete it, and the next push writes the page of the store"));
+                warnings.push(message!("{key} is empty; unless it is yours, delete it, and the next push writes the page of the store"));
             }
             Some(flaw) => damaged.push(DamagedFile::new(&key, flaw)),
             None => {}

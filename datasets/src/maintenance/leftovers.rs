@@ -58,7 +58,7 @@ pub(super) async fn remove_staged(
     let folder = folder.to_owned();
     blocking(move || {
         let cannot_clean = |error: std::io::Error| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot clean {folder}: {error}; hint: check its permissions"
             ))
             .caused_by(&error)

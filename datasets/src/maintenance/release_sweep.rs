@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
-    Digest, Fault, FaultKind, Setting, key, patch,
+    Digest, Fault, FaultKind, Message, Setting, key, patch,
     retention::{states, topics},
     store::{
         self, Store,
@@ -99,7 +99,9 @@ impl ReleaseSweep {
         let names = datasets(&store).await?;
         let name = connection.topic_name();
         if names.is_empty() {
-            let detail = "cannot sweep without brokers: the store has no dataset, and a stream needs Kafka for its sweep; hint: connect to the brokers";
+            let detail = message!(
+                "cannot sweep without brokers: the store has no dataset, and a stream needs Kafka for its sweep; hint: connect to the brokers"
+            );
             return Err(Fault::configuration(detail).about(Setting::Brokers));
         }
         if !self.sweeps_all && !names.contains(name) {
@@ -137,7 +139,10 @@ impl ReleaseSweep {
             && let Some(problem) = swept.problems.first()
         {
             if swept.is_refused {
-                return Err(Fault::new(FaultKind::Rejected, swept.problems.join("\n")));
+                return Err(Fault::new(
+                    FaultKind::Rejected,
+                    Message::joined(swept.problems.clone(), "\n"),
+                ));
             }
             return Err(Fault::new(FaultKind::Corrupt, problem.clone()));
         }
@@ -189,10 +194,10 @@ impl ReleaseSweep {
                     }
                 }
                 Err(fault) if fault.kind != FaultKind::Corrupt => return Err(fault),
-                Err(fault) if is_chosen => swept.problems.push(fault.message().to_owned()),
-                Err(fault) => damage_of_others.push(format!(
+                Err(fault) if is_chosen => swept.problems.push(fault.message.without_settings()),
+                Err(fault) => damage_of_others.push(message!(
                     "all bodies stay, because another dataset may need them: {}",
-                    fault.message()
+                    fault.message.without_settings()
                 )),
             }
         }
@@ -221,7 +226,9 @@ impl ReleaseSweep {
         swept.is_refused = swept.problems.is_empty() && !spared.is_empty();
         swept.problems.extend(spared);
         for cause in damage_of_others {
-            context.notices.give(Notice::StoreDamage { cause });
+            context.notices.give(Notice::StoreDamage {
+                cause: cause.sentence(),
+            });
         }
 
         let step = if self.deletes {
@@ -242,7 +249,7 @@ impl ReleaseSweep {
         store: &Store,
         names: &BTreeSet<String>,
         context: &SweepContext,
-        problems: &mut Vec<String>,
+        problems: &mut Vec<Message>,
     ) -> Result<Vec<String>, Fault> {
         let backups = if self.sweeps_all {
             Box::pin(backups(store, names)).await?
@@ -256,7 +263,7 @@ impl ReleaseSweep {
             };
             // Unless its name tells, the folder can be the dataset that is to be erased.
             if self.rule.is_some_and(KeepReleases::erases) && !folder.contains(dataset.as_str()) {
-                problems.push(format!("cannot erase {folder}: {notice}"));
+                problems.push(message!("cannot erase {folder}: {notice}"));
             } else {
                 context.notices.give(notice);
             }
@@ -333,7 +340,9 @@ impl ReleaseSweep {
         let deleter = self.connection.open_store(store::open_without_retries)?;
         for (index, key) in unused.keys().enumerate() {
             if index % 100 == 99 && has_topics(store).await? {
-                let detail = "cannot continue the sweep: a topic has begun to use the store; hint: sweep with its brokers";
+                let detail = message!(
+                    "cannot continue the sweep: a topic has begun to use the store; hint: sweep with its brokers"
+                );
                 return Err(Fault::new(FaultKind::Fenced, detail));
             }
             store::found(deleter.delete(key).await)?;

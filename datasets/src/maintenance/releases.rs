@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
-    Clock as _, Fault, FaultKind, Timestamp, clock::SystemClock, platform::shell_word,
+    Clock as _, Fault, FaultKind, Message, Timestamp, clock::SystemClock, platform::shell_word,
     store::without_token,
 };
 use geoclaim_shard::{
@@ -119,7 +119,7 @@ pub struct SweptReleases {
     /// Why each damaged dataset was left alone, and each spared one was not erased, after
     /// [`ReleaseSweep::report_damage`](crate::ReleaseSweep::report_damage).
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub problems: Vec<String>,
+    pub problems: Vec<Message>,
     /// Whether the only problems are datasets that an erasure has spared.
     #[serde(skip)]
     pub is_refused: bool,
@@ -150,7 +150,7 @@ pub struct SweepContext {
     /// The listing of the bodies, if the sweep has one.
     pub(super) bodies: Option<Arc<FileSizes>>,
     /// The error for each dataset that an erasure has spared. The sweep goes on with the others.
-    spared: Arc<Mutex<BTreeSet<String>>>,
+    spared: Arc<Mutex<BTreeSet<Message>>>,
 }
 
 impl SweepContext {
@@ -172,7 +172,7 @@ impl SweepContext {
     }
 
     fn record_spared(&self, files: &ReleaseFiles, rule: KeepReleases) {
-        self.spared.lock().insert(format!(
+        self.spared.lock().insert(message!(
             "cannot erase the dataset {} along with others: it has a longer retention ({}); hint: run `geoclaim sweep {} --keep-releases 1 --delete` to erase its history too",
             name_of(files),
             rule.in_words(),
@@ -181,14 +181,14 @@ impl SweepContext {
     }
 
     /// Returns the error for each dataset that an erasure has spared.
-    pub fn spared(&self) -> Vec<String> {
+    pub fn spared(&self) -> Vec<Message> {
         self.spared.lock().iter().cloned().collect()
     }
 
     /// Returns the error for a dataset whose kept releases have damaged files.
     fn damage_error(&self, files: &ReleaseFiles, first: &DamagedFile) -> Fault {
         let url = self.dataset_url(files);
-        let detail = format!(
+        let detail = message!(
             "cannot sweep the dataset {}: {first}; hint: `geoclaim verify {url} --no-copy` names all damage and its repair",
             name_of(files)
         );

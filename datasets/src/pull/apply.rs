@@ -264,7 +264,7 @@ impl PullJob {
         let report = reading.run_table(origin, Arc::new(take), produce).await?;
 
         if let Some(first) = &report.first_fault {
-            let detail = format!(
+            let detail = message!(
                 "cannot read {} of the features, such as {first}; hint: check that the server gives their bodies (IIS needs a MIME type for .zst), or let the publisher push all features again",
                 report.unreadable
             );

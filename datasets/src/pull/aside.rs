@@ -40,9 +40,9 @@ impl PullJob {
     pub async fn purge_set_aside(self) -> Result<Vec<SetAsideValue>, Fault> {
         let has_filter = self.filter.is_some() || !self.table_filters.is_empty();
         if has_filter || self.areas.is_some() || self.columns.is_some() || self.tables.is_some() {
-            return Err(Fault::configuration(
-                "cannot purge a selection of the values that are set aside: only a layer or a dataset limits them; hint: leave out the areas, filters, columns and tables",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot purge a selection of the values that are set aside: only a layer or a dataset limits them; hint: leave out the areas, filters, columns and tables"
+            )));
         }
         let purges = true;
         self.set_aside(purges).await

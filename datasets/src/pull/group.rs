@@ -217,7 +217,7 @@ impl PullJob {
         if groups.len() > 1 {
             let patterns: Vec<_> = groups.iter().map(|group| &group.pattern).collect();
             let patterns = listed(&patterns);
-            let detail = format!(
+            let detail = message!(
                 "cannot choose the layers: the copy has {patterns}; hint: name one of these, or one of their layers"
             );
             return Err(Fault::configuration(detail).about(Setting::Layer));
@@ -331,7 +331,7 @@ impl PullJob {
             }
 
             if !is_same_table && !self.replaces {
-                let detail = format!(
+                let detail = message!(
                     "cannot pull into the layer {name:?}: it is a copy of another table or dataset; hint: give the layers other names, as with the pattern 'other_*', or let this one be replaced"
                 );
                 return Err(Fault::new(FaultKind::Mismatch, detail)
@@ -426,7 +426,7 @@ impl PullJob {
             } else {
                 "and pull the other into a layer with another name"
             };
-            let detail = format!(
+            let detail = message!(
                 "cannot pull the tables {one:?} and {other:?}: both would be the layer {name:?}; hint: choose one of them, {advice}"
             );
             return Err(Fault::configuration(detail)

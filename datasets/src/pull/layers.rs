@@ -24,9 +24,9 @@ impl PullJob {
         match &self.copy {
             SinkUrl::GeoPackage(file) => Ok(TablePlace::GeoPackage(file.into())),
             SinkUrl::Postgis(url) => Ok(TablePlace::Postgis(PostgisServer::new(url.clone()))),
-            _ => Err(Fault::configuration(
-                "cannot pull into this kind of copy: it has no tables; hint: give FILE.gpkg or postgres://USER@HOST/DATABASE",
-            )),
+            _ => Err(Fault::configuration(message!(
+                "cannot pull into this kind of copy: it has no tables; hint: give FILE.gpkg or postgres://USER@HOST/DATABASE"
+            ))),
         }
     }
 
@@ -194,7 +194,7 @@ impl PullJob {
         let mut jobs = self.for_each_layer().await?;
         if jobs.len() != 1 {
             let names = layer_names(&jobs).join(", ");
-            let detail = format!("cannot choose a layer: the copy has {names}; hint: name one");
+            let detail = message!("cannot choose a layer: the copy has {names}; hint: name one");
             return Err(Fault::configuration(detail).about(Setting::Layer));
         }
         Ok(jobs.remove(0))
@@ -203,7 +203,9 @@ impl PullJob {
     /// Returns the dataset that the job names, or the only one in its store.
     pub(super) async fn topic_of_new_layer(&self) -> Result<String, Fault> {
         let Some(url) = &self.store else {
-            let detail = "cannot pull: the copy has no pulled layer that knows its source, or does not exist yet; hint: name the store and the dataset";
+            let detail = message!(
+                "cannot pull: the copy has no pulled layer that knows its source, or does not exist yet; hint: name the store and the dataset"
+            );
             return Err(Fault::configuration(detail).about(Setting::Store));
         };
         if let Some(topic) = &self.topic {
@@ -224,7 +226,7 @@ impl PullJob {
                 Some(geoclaim_shard::Connection::LOCAL_TOPIC),
             )),
             1 => Ok(names.remove(0)),
-            _ => Err(Fault::configuration(format!(
+            _ => Err(Fault::configuration(message!(
                 "cannot choose a dataset in {}: it has {}; hint: name one",
                 geoclaim_common::store::without_token(url),
                 names.join(", ")

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use geoclaim_common::{
     Fault, Setting,
-    message::without_advice,
     store::{has_token, lasting_url},
 };
 use geoclaim_consumer::areas::AreaSet;
@@ -117,7 +116,7 @@ impl LayerMetadata {
             Ok(metadata) if metadata.format == FORMAT => Ok(metadata),
             _ => {
                 let layer = &status.layer;
-                Err(Fault::malformed(format!(
+                Err(Fault::malformed(message!(
                     "cannot read the source of the layer {layer:?}: it is damaged, or of a later version; hint: upgrade geoclaim"
                 )))
             }
@@ -171,8 +170,8 @@ impl LayerMetadata {
         if !self.needs_token || url != self.store {
             return fault;
         }
-        let cause = without_advice(fault.message());
-        let detail = format!(
+        let cause = fault.message.statement();
+        let detail = message!(
             "{cause}; the URL had a token, which a copy does not store; hint: give the whole URL again"
         );
         Fault::new(fault.kind, detail)

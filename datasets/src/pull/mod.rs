@@ -401,7 +401,7 @@ impl PullJob {
                     Err(fault) => {
                         has_failed = true;
                         (job.on_notice)(&Notice::NotPulled {
-                            cause: fault.detail,
+                            cause: fault.message.sentence(),
                         });
                     }
                 }

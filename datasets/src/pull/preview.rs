@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim_common::{Fault, FaultKind, Message};
 
 use super::{
     PullJob, group::ExistingLayer, metadata::LayerMetadata, plan::PullPlan, run::newest_metadata,
@@ -97,9 +97,9 @@ impl PullJob {
             .plan(metadata, existing, files, &new)
             .await?
             .ok_or_else(|| {
-                Fault::unavailable(
-                    "cannot compare the copy: another pull has just changed it; hint: try again",
-                )
+                Fault::unavailable(message!(
+                    "cannot compare the copy: another pull has just changed it; hint: try again"
+                ))
             })?;
         let dropped = ExistingLayer::all(plan.dropped)?;
         let steps = LayerStep::all(&plan.layers, &dropped);
@@ -257,31 +257,38 @@ impl<'a> LayerStep<'a> {
         else {
             return Ok(None);
         };
-        let cannot_compare = |kind, cause: &str| {
+        let cannot_compare = |kind, cause: Message| {
             let layer = &status.layer;
-            Fault::new(kind, format!("cannot compare the layer {layer:?}: {cause}"))
+            Fault::new(
+                kind,
+                message!("cannot compare the layer {layer:?}: {cause}"),
+            )
         };
 
         if !metadata.has_same_options(self.metadata) {
             return Err(cannot_compare(
                 FaultKind::Configuration,
-                "it has other areas, another filter or other columns than those that are given; hint: leave them out",
+                message!(
+                    "it has other areas, another filter or other columns than those that are given; hint: leave them out"
+                ),
             ));
         }
         if self.plan.is_some() && !status.is_intact {
             return Err(cannot_compare(
                 FaultKind::Mismatch,
-                "another program has replaced it, or has removed a column; hint: pull it again",
+                message!(
+                    "another program has replaced it, or has removed a column; hint: pull it again"
+                ),
             ));
         }
 
         let release = files.release_if_kept(&metadata.release).await?;
         release.map(Some).ok_or_else(|| {
-            let cause = format!(
+            let cause = message!(
                 "the source no longer keeps its release {}; hint: verify the copy to count the changes, or pull it",
                 metadata.number
             );
-            cannot_compare(FaultKind::Missing, &cause)
+            cannot_compare(FaultKind::Missing, cause)
         })
     }
 }

@@ -132,7 +132,7 @@ impl PullJob {
         {
             crate::topics::blocking(move || {
                 geoclaim_common::sqlite::discard_if_foreign(&path).map_err(|error| {
-                    Fault::configuration(format!(
+                    Fault::configuration(message!(
                         "cannot check the log of {}: {error}; hint: check its permissions",
                         path.display()
                     ))
@@ -175,9 +175,9 @@ impl PullJob {
             return Ok(outcome);
         }
 
-        Err(Fault::unavailable(
-            "cannot pull: other jobs keep changing the copy or the dataset; hint: try again",
-        ))
+        Err(Fault::unavailable(message!(
+            "cannot pull: other jobs keep changing the copy or the dataset; hint: try again"
+        )))
     }
 
     /// Makes one attempt of a run, and adds its download counters to `all_traffic`. Returns `None` if the
@@ -198,7 +198,7 @@ impl PullJob {
         }
         if existing.is_empty() && scope == RowScope::Check {
             let layer = self.layer.as_deref().unwrap_or_default();
-            let detail = format!(
+            let detail = message!(
                 "cannot verify the layer {layer:?}: the copy lacks it; hint: pull it first"
             );
             return Err(Fault::new(FaultKind::Missing, detail));
@@ -340,7 +340,7 @@ async fn recorded_release(
         return files.release(&metadata.release).await;
     }
     let Some(release) = files.release_if_kept(&metadata.release).await? else {
-        let detail = format!(
+        let detail = message!(
             "cannot read release {}: the layer stays at it, but the source no longer keeps it; hint: choose another release",
             metadata.number
         );

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use geoclaim_common::{
-    Fault, FaultKind, FeatureFilter,
+    Fault, FaultKind, FeatureFilter, Message,
     store::{open_source, without_token},
 };
 use geoclaim_shard::plumbing::BoxedJob;
@@ -39,7 +39,7 @@ pub struct LayerStatus {
     /// Number of releases that it lacks; `None` if the source cannot say.
     pub behind: Option<u64>,
     /// Why the source cannot say.
-    pub problem: Option<String>,
+    pub problem: Option<Message>,
     /// Ids of its areas; `None` if it has all features.
     pub areas: Option<Vec<String>>,
     /// Bounding box of its areas: west, south, east and north in degrees.
@@ -62,7 +62,7 @@ impl LayerStatus {
             status, metadata, ..
         } = layer;
         let has_geometry = !status.shape.lacks_geometry;
-        let problem = latest.as_ref().err().map(|fault| fault.detail.clone());
+        let problem = latest.as_ref().err().map(|fault| fault.message.clone());
         let latest = latest.ok();
 
         Self {
@@ -159,7 +159,9 @@ impl PullJob {
         if pointer.dataset != metadata.dataset || has_diverged {
             return Err(Fault::new(
                 FaultKind::Mismatch,
-                "cannot compare the layer with its source: the dataset was restored or made anew; hint: pull says how to follow it",
+                message!(
+                    "cannot compare the layer with its source: the dataset was restored or made anew; hint: pull says how to follow it"
+                ),
             ));
         }
         Ok(pointer.number)

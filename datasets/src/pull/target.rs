@@ -21,7 +21,7 @@ impl PullJob {
             existing.is_none_or(|metadata| metadata.dataset == latest_pointer.dataset);
         if !is_same_dataset && !self.replaces {
             let layer = self.layer.as_deref().unwrap_or_default();
-            let detail = format!(
+            let detail = message!(
                 "cannot pull into the layer {layer:?}: it is a copy of another dataset, or of one that was deleted and pushed anew; hint: check the source, choose another layer, or let this one be replaced"
             );
             return Err(Fault::new(FaultKind::Mismatch, detail).about(Setting::Replace));
@@ -55,7 +55,9 @@ impl PullJob {
         if release.dataset != latest_pointer.dataset || release.number != latest_pointer.number {
             return Err(Fault::new(
                 FaultKind::Corrupt,
-                "cannot read latest.json: it contradicts its manifest; hint: restore it, or push again",
+                message!(
+                    "cannot read latest.json: it contradicts its manifest; hint: restore it, or push again"
+                ),
             ));
         }
         Ok(Some(release))
@@ -71,9 +73,10 @@ impl PullJob {
     ) -> Result<(), Fault> {
         if !files.is_stale(latest_pointer, &existing.release).await? {
             let layer = self.layer.as_deref().unwrap_or_default();
-            let detail = format!(
+            let detail = message!(
                 "cannot pull into the layer {layer:?}: it has a release {} that does not follow from release {} of the source; hint: if the store was restored, or the last pull was from another one, ask for the latest release",
-                existing.number, latest_pointer.number
+                existing.number,
+                latest_pointer.number
             );
             return Err(Fault::new(FaultKind::Mismatch, detail).about(Setting::Release));
         }

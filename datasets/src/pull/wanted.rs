@@ -110,7 +110,9 @@ impl PullJob {
         }
 
         if metadata.clips() && cfg!(not(feature = "objects")) {
-            let detail = "cannot clip the features: it is not compiled in; hint: build with the Cargo feature objects";
+            let detail = message!(
+                "cannot clip the features: it is not compiled in; hint: build with the Cargo feature objects"
+            );
             return Err(Fault::configuration(detail).about(Setting::CargoFeatures));
         }
         Ok(metadata)
@@ -351,7 +353,7 @@ impl PullJob {
                     .as_ref()
                     .is_some_and(|existing| existing.metadata.choice == metadata.choice)
                 {
-                    fault.adding(&format!(
+                    fault.adding(message!(
                         "the layer remembers this selection, which release {} no longer fits",
                         release.number
                     ))

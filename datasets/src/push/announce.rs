@@ -272,7 +272,7 @@ impl Announcer {
             }
         }
 
-        Err(Fault::unavailable(format!(
+        Err(Fault::unavailable(message!(
             "cannot announce release {} in the topic {}: another writer keeps adding records, or has an open transaction; hint: stop it, and push again",
             release.number,
             self.connection().topic_name()

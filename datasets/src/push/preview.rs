@@ -63,9 +63,9 @@ impl PushJob {
             // The diff reads the staged rows, so none may be left out as unchanged.
             self.stages_all = true;
             if self.restored.is_some() {
-                return Err(Fault::configuration(
-                    "cannot preview a rollback: it has no sources; hint: compare the two releases instead",
-                ));
+                return Err(Fault::configuration(message!(
+                    "cannot preview a rollback: it has no sources; hint: compare the two releases instead"
+                )));
             }
 
             let (job, files, before, draft) =

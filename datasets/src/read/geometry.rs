@@ -8,7 +8,7 @@
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Envelope, Fault, Spool};
+use geoclaim_common::{Envelope, Fault, Message, Spool};
 use geoclaim_consumer::{
     StateRow,
     areas::{AreaMatch, AreaSet, WrittenAreas},
@@ -124,7 +124,7 @@ impl GeometryJudge {
             },
         };
         judged.map_err(|why| {
-            Fault::malformed(format!("cannot read the feature {:?}: {why}", head.id))
+            Fault::malformed(message!("cannot read the feature {:?}: {why}", head.id))
                 .with_quoted_cause()
         })
     }
@@ -172,7 +172,7 @@ impl GeometryJudge {
 
     /// Returns the verdict for a geometry that is not clipped. It is still straightened and transformed if
     /// the result needs that.
-    fn take_whole(&self, geometry: &[u8], head: RowHead<'_>) -> Result<Verdict, String> {
+    fn take_whole(&self, geometry: &[u8], head: RowHead<'_>) -> Result<Verdict, Message> {
         // Geodesic edges are known only in the CRS of the table, and a clipped table has none.
         let loses_edges =
             self.edges.is_some() && (self.conversion.is_some() || self.clip_bytes.is_some());
@@ -200,12 +200,12 @@ impl GeometryJudge {
             return measure_body(feature_of_geometry(&geometry)?, self.crs, &Arc::default())
                 .and_then(|state| RegionFeature::in_system(head.id, &state, None, &self.spool))
                 .map(Verdict::of_feature)
-                .map_err(|fault| fault.detail);
+                .map_err(|fault| fault.message);
         }
         self.convert(geometry, head)
     }
 
-    fn convert(&self, geometry: Cow<'_, [u8]>, head: RowHead<'_>) -> Result<Verdict, String> {
+    fn convert(&self, geometry: Cow<'_, [u8]>, head: RowHead<'_>) -> Result<Verdict, Message> {
         let converted = match &self.conversion {
             Some(conversion) => conversion.apply(&geometry)?,
             None => geometry.into_owned(),
@@ -214,7 +214,7 @@ impl GeometryJudge {
     }
 
     /// Returns a geometry with the straight edges that decide whether it intersects an area.
-    fn straighten_for_comparison<'a>(&self, geometry: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
+    fn straighten_for_comparison<'a>(&self, geometry: &'a [u8]) -> Result<Cow<'a, [u8]>, Message> {
         Ok(straight(
             geometry,
             self.edges.as_deref(),
@@ -223,7 +223,7 @@ impl GeometryJudge {
     }
 
     /// Returns a geometry with the straight edges that it has in common with its neighbours.
-    fn straighten_for_output<'a>(&self, geometry: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
+    fn straighten_for_output<'a>(&self, geometry: &'a [u8]) -> Result<Cow<'a, [u8]>, Message> {
         Ok(straight(
             geometry,
             self.edges.as_deref(),
@@ -237,7 +237,7 @@ impl GeometryJudge {
         geometry: &[u8],
         head: RowHead<'_>,
         areas: &Arc<AreaSet>,
-    ) -> Result<Verdict, String> {
+    ) -> Result<Verdict, Message> {
         let bbox = bbox_of(head);
         if bbox.is_some_and(|bbox| areas.selects_all_of(&bbox)) {
             return self.take_whole(geometry, head);
@@ -266,7 +266,7 @@ impl GeometryJudge {
                 let crs = (self.epsg != WGS_84).then_some(Epsg(self.epsg));
                 RegionFeature::in_system(head.id, &state, crs, &self.spool)
                     .map(Verdict::of_feature)
-                    .map_err(|fault| fault.detail)
+                    .map_err(|fault| fault.message)
             }
         }
     }
@@ -277,7 +277,7 @@ impl GeometryJudge {
         geometry: &[u8],
         head: RowHead<'_>,
         areas: &WrittenAreas,
-    ) -> Result<Verdict, String> {
+    ) -> Result<Verdict, Message> {
         let straight = self.straighten_for_comparison(geometry)?;
         let bounds = wkb::bounds(&straight).flatten().ok_or(INVALID)?;
         if areas.contains(bounds)
@@ -314,7 +314,9 @@ impl GeometryJudge {
             AreaOverlap::All => self.take_whole(geometry, head),
             AreaOverlap::Nothing => Ok(Verdict::Absent),
             AreaOverlap::Part(state) => {
-                let part = state.wkb(&self.spool).map_err(|error| error.to_string())?;
+                let part = state
+                    .wkb(&self.spool)
+                    .map_err(|error| message!("{error}"))?;
                 let (part, _) = part.ok_or(INVALID)?;
                 let mut part = GeometryTree::read(&part)?;
                 part.scale(factor.recip());
@@ -329,7 +331,7 @@ impl GeometryJudge {
         straight: &[u8],
         [west, south, east, north]: [f64; 4],
         areas: &WrittenAreas,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Message> {
         if self.edges.is_none() || (west >= -180.0 && east <= 180.0) {
             return Ok(false);
         }
@@ -373,8 +375,9 @@ impl GeometryJudge {
         body: Bytes,
         crs: BodyCrs,
         areas: &Arc<AreaSet>,
-    ) -> Result<AreaOverlap, String> {
-        let state = StateRow::examine_body(body, crs, None, areas).map_err(|fault| fault.detail)?;
+    ) -> Result<AreaOverlap, Message> {
+        let state =
+            StateRow::examine_body(body, crs, None, areas).map_err(|fault| fault.message)?;
         let whole = state.clone();
         let state = match self.clip_bytes {
             #[cfg(feature = "objects")]

@@ -25,7 +25,7 @@ use geoclaim_common::{Fault, FaultKind};
 use geoclaim_consumer::{ConsumeSettings, areas::AreaSet, resolve::BodyCache};
 use geoclaim_shard::{
     Connection,
-    plumbing::{COMPLETING, REFILLING},
+    plumbing::{COMPLETING, refilling},
 };
 use serde::Serialize;
 
@@ -135,11 +135,11 @@ impl ReadReport {
         if let Some(first) = &self.first_fault {
             // A limit has its own advice, and publishing again would not help.
             let advice = if first.settings().is_empty() {
-                "; hint: publish them again"
+                message!("; hint: publish them again")
             } else {
-                ""
+                message!("")
             };
-            let detail = format!(
+            let detail = message!(
                 "cannot read {} of {} features, such as {first}{advice}",
                 self.unreadable,
                 self.unreadable + self.features
@@ -148,8 +148,9 @@ impl ReadReport {
         }
 
         if !self.state_complete {
-            let detail = format!(
-                "cannot read all features: the topic was recreated, or has deleted events that no snapshot has; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; hint: {REFILLING}"
+            let detail = message!(
+                "cannot read all features: the topic was recreated, or has deleted events that no snapshot has; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}; hint: {}",
+                refilling()
             );
             return Err(Fault::new(FaultKind::Missing, detail));
         }

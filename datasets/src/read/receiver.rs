@@ -147,12 +147,12 @@ impl FeatureReceiver {
             return;
         }
 
-        let mut cause = Fault::new(fault.kind, fault.marked_line()).caused_by(fault);
+        let mut cause = Fault::new(fault.kind, &fault.message).caused_by(fault);
         if fault.kind == FaultKind::Missing {
             cause = missing_body(&cause);
         }
-        let first = Fault::new(fault.kind, format!("{id:?}: {cause}")).caused_by(&cause);
-        report.first_unreadable = Some(first.detail.clone());
+        let first = Fault::new(fault.kind, message!("{id:?}: {cause}")).caused_by(&cause);
+        report.first_unreadable = Some(first.message.sentence());
         report.first_fault = Some(first);
     }
 
@@ -209,7 +209,7 @@ fn is_selected(feature: &RegionFeature) -> bool {
 
 /// Gives a fault a kind that is not retried, because a retry would pass features on twice.
 fn not_retried(fault: Fault) -> Fault {
-    Fault::configuration(&fault.detail).caused_by(&fault)
+    Fault::configuration(&fault.message).caused_by(&fault)
 }
 
 fn passes_filter(world: &AreaSet, id: &str, state: &FeatureState) -> Result<bool, Fault> {
@@ -232,8 +232,7 @@ pub(super) fn measure_body(
         scan: ScanOptions::for_crs(crs),
         ..MeasureOptions::default()
     };
-    let (extent, members) =
-        measure(&body, &options).map_err(|why| Fault::malformed(why.to_string()))?;
+    let (extent, members) = measure(&body, &options).map_err(Fault::malformed)?;
     Ok(FeatureState {
         areas: Vec::new(),
         areas_digest: Default::default(),

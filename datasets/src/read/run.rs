@@ -258,9 +258,9 @@ impl ReadJob {
     ) -> Result<Vec<OpenedRead>, Fault> {
         self.choice.epsg = crs.map_or(Some(4326), crate::TargetCrs::code);
         if matches!(state, FoundState::Stream(_)) && self.crs == Some(crate::TargetCrs::Source) {
-            return Err(Fault::configuration(
-                "cannot read a stream in the CRS of its source: each of its features can have another; hint: name the CRS by its code, such as EPSG:25832",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot read a stream in the CRS of its source: each of its features can have another; hint: name the CRS by its code, such as EPSG:25832"
+            )));
         }
         let selection = self.tables.clone();
         let mut reading = self.into_reading(store);

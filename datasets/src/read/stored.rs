@@ -29,7 +29,9 @@ pub(super) async fn last_snapshot(
 }
 
 fn no_snapshot() -> Fault {
-    let detail = "cannot read from the store alone: it has no snapshot; hint: write one (geoclaim snapshot), or connect to the topic";
+    let detail = message!(
+        "cannot read from the store alone: it has no snapshot; hint: write one (geoclaim snapshot), or connect to the topic"
+    );
     Fault::new(FaultKind::Missing, detail)
 }
 
@@ -57,7 +59,7 @@ fn choose_folder<'a>(folders: &[&'a str], topic: Option<&'a str>) -> Result<&'a 
         let Some(name) = topic else {
             return Err(no_snapshot());
         };
-        let detail = format!(
+        let detail = message!(
             "{}; hint: check the name and the store; hint: if it is a stream, connect to its topic",
             not_found(name)
         );
@@ -80,7 +82,7 @@ fn choose_folder<'a>(folders: &[&'a str], topic: Option<&'a str>) -> Result<&'a 
         _ => "cannot read from the store alone: it has snapshots of several topics".to_owned(),
     };
     let names = folders.join(", ");
-    let detail = format!("{why}; hint: name one of {names}");
+    let detail = message!("{why}; hint: name one of {names}");
     Err(Fault::configuration(detail).about(Setting::Topic))
 }
 
@@ -154,14 +156,14 @@ mod tests {
         let unknown = choose_folder(&["towns.old"], Some("towns")).unwrap_err();
         assert!(
             unknown
-                .detail
+                .to_string()
                 .contains("no snapshot of topic towns; hint: name one of towns.old")
         );
 
         let several = choose_folder(&["roads", "towns"], None).unwrap_err();
         assert!(
             several
-                .detail
+                .to_string()
                 .contains("several topics; hint: name one of roads, towns")
         );
     }

@@ -31,9 +31,9 @@ impl ReadJob {
     pub fn stream(self) -> FeatureStream {
         let (sender, batches) = mpsc::channel(1);
         let take = Arc::new(move |batch| {
-            sender
-                .blocking_send(batch)
-                .map_err(|_| Fault::unavailable("cannot read the state: the job was stopped"))
+            sender.blocking_send(batch).map_err(|_| {
+                Fault::unavailable(message!("cannot read the state: the job was stopped"))
+            })
         });
         FeatureStream {
             job: Some(Box::pin(self.run(take))),

@@ -224,7 +224,10 @@ impl RowReading {
 fn conformed(rows: &Rows, columns: &Arc<[Column]>) -> Result<Rows, Fault> {
     rows.conformed(columns).map_err(|(row, unfit)| {
         let why = geoclaim_producer::publish::table::unfit_problem(columns, &unfit);
-        Fault::malformed(format!("cannot read the feature {:?}: {why}", rows.id(row)))
+        Fault::malformed(message!(
+            "cannot read the feature {:?}: {why}",
+            rows.id(row)
+        ))
     })
 }
 
@@ -346,7 +349,7 @@ impl RowSelector {
 
     fn judge_wkb(&self, head: RowHead<'_>, body: Bytes) -> Result<Verdict, Fault> {
         if wkb::bounds(&body).is_none() {
-            return Err(Fault::malformed(format!(
+            return Err(Fault::malformed(message!(
                 "cannot read the feature {:?}: its body is no valid WKB; hint: let the publisher push all features again",
                 head.id
             )));

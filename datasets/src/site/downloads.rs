@@ -88,7 +88,7 @@ impl DatasetSite {
         headers: Attributes,
     ) -> Result<u64, Fault> {
         let cannot = |error: std::io::Error| {
-            Fault::unavailable(format!("cannot write {key}: {error}")).caused_by(&error)
+            Fault::unavailable(message!("cannot write {key}: {error}")).caused_by(&error)
         };
         let mut upload = BufWriter::new(self.files.0.store.clone(), key.clone())
             .with_attributes(headers)
@@ -112,7 +112,7 @@ impl DatasetSite {
         copies: Option<&mut StableFiles<'_>>,
     ) -> Result<u64, Fault> {
         let cannot = |error: std::io::Error| {
-            Fault::unavailable(format!("cannot write {}: {error}", file.key)).caused_by(&error)
+            Fault::unavailable(message!("cannot write {}: {error}", file.key)).caused_by(&error)
         };
         let folder = tempfile::tempdir_in(&self.spool.directory).map_err(cannot)?;
         // The layer of a GeoPackage gets the name of the file.
@@ -175,6 +175,8 @@ fn is_complete(path: &str, bytes: u64, listed: &[DatasetDownload]) -> bool {
 /// Returns the error of a build that cannot make downloads.
 #[cfg(not(feature = "parquet"))]
 pub(crate) fn without_downloads() -> Fault {
-    let detail = "cannot make a download: its writer is not compiled in; hint: build with the Cargo feature parquet";
+    let detail = message!(
+        "cannot make a download: its writer is not compiled in; hint: build with the Cargo feature parquet"
+    );
     Fault::configuration(detail).about(geoclaim_common::Setting::CargoFeatures)
 }

@@ -46,7 +46,7 @@ fn release_in(name: &str) -> Option<u64> {
 
 fn cannot_clean(path: &std::path::Path, error: &std::io::Error) -> Fault {
     let name = path.display();
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "cannot clean {name}: {error}; hint: check its permissions"
     ))
     .caused_by(error)

@@ -209,7 +209,7 @@ impl<'a> StableFiles<'a> {
         // An export takes long. A writer that has lost its lease meanwhile must not go back.
         let later = site.files.0.key(self.latest.number + 1);
         if store::exists(&site.files.0.store, &later).await? {
-            return Err(Fault::unavailable(format!(
+            return Err(Fault::unavailable(message!(
                 "cannot write {key}: the store has a later release"
             )));
         }

@@ -1,8 +1,8 @@
 //! Reads coordinates, which make up nearly all bytes of a body.
 
 use super::{
-    BodyCrs, GeometryType, Position, ScanError, ScanResult, Validity, Visitor, grammar::Scanner,
-    problems::DECLARE_CRS, run,
+    BodyCrs, GeometryType, Position, ScanError, ScanRemedy, ScanResult, Validity, Visitor,
+    grammar::Scanner, run,
 };
 use crate::limits;
 
@@ -318,10 +318,14 @@ fn out_of_range(at: usize, x: f64, y: f64) -> ScanError {
             ),
         );
     }
-    let hint = if x.abs() <= 90.0 && y.abs() <= 180.0 {
-        "; the axes may be swapped: GeoJSON positions are [longitude, latitude]"
-    } else {
-        &format!("; expected [longitude, latitude] in degrees: {DECLARE_CRS}")
-    };
-    ScanError::new(at, format!("latitude {y} is outside -90 to 90{hint}"))
+    let problem = format!("latitude {y} is outside -90 to 90");
+    if x.abs() <= 90.0 && y.abs() <= 180.0 {
+        let swapped = "the axes may be swapped: GeoJSON positions are [longitude, latitude]";
+        return ScanError::new(at, format!("{problem}; {swapped}"));
+    }
+    ScanError::new(
+        at,
+        format!("{problem}; expected [longitude, latitude] in degrees"),
+    )
+    .with_remedy(ScanRemedy::DeclareProjection)
 }

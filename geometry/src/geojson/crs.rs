@@ -3,7 +3,7 @@
 
 use std::{fmt, ops::Range, str::FromStr};
 
-use super::{ScanError, crs_name::epsg_code, member, scalar_text};
+use super::{ScanError, ScanRemedy, crs_name::epsg_code, member, scalar_text};
 
 /// Code of a coordinate reference system in the EPSG registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -68,10 +68,8 @@ pub fn check_crs(body: &[u8], value: Range<usize>, expected: BodyCrs) -> Result<
         .and_then(|properties| member(body, properties, "name"))
         .and_then(|name| scalar_text(&body[name]));
     let Some(name) = name else {
-        return Err(ScanError::new(
-            start,
-            "the crs member has no name; hint: remove it, or ignore it if the coordinates are in WGS 84 (setting `BodyCrs::IgnoredMember`)",
-        ));
+        let error = ScanError::new(start, "the crs member has no name");
+        return Err(error.with_remedy(ScanRemedy::IgnoreCrs));
     };
 
     match expected {
@@ -88,13 +86,9 @@ pub fn check_crs(body: &[u8], value: Range<usize>, expected: BodyCrs) -> Result<
             ))
         }
         BodyCrs::Wgs84 if !is_wgs84(&name) => {
-            let epsg: Result<Epsg, _> = name.parse();
-            let system = epsg.map_or_else(|_| "EPSG:n".to_owned(), |epsg| epsg.to_string());
-            let problem = format!(
-                "crs {:?} is not WGS 84; hint: declare {system} as the reference system, transform the body, or ignore the member if the coordinates are in WGS 84 (setting `crs` or `BodyCrs::IgnoredMember`)",
-                shortened(&name)
-            );
-            Err(ScanError::new(start, problem))
+            let problem = format!("crs {:?} is not WGS 84", shortened(&name));
+            let remedy = ScanRemedy::DeclareCrs(name.parse().ok());
+            Err(ScanError::new(start, problem).with_remedy(remedy))
         }
         _ => Ok(()),
     }

@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 
 use super::{
-    Cursor, GeoJsonType, GeometryType, MemberRanges, ScanError, ScanOptions, ScanResult, Visitor,
-    check_crs, crs::shortened, problems::ScanCause, run::PositionRun, scalar_text,
+    Cursor, GeoJsonType, GeometryType, MemberRanges, ScanError, ScanOptions, ScanRemedy,
+    ScanResult, Visitor, check_crs, crs::shortened, problems::ScanCause, run::PositionRun,
+    scalar_text,
 };
 use crate::limits;
 
@@ -72,11 +73,12 @@ fn duplicate_member(at: usize, content: usize) -> ScanError {
 
 fn missing_content(at: usize, kind: GeoJsonType) -> ScanError {
     let name = CONTENT[content_of(kind)];
-    let mut problem = format!("missing member \"{name}\" of a {kind}");
+    let error = ScanError::new(at, format!("missing member \"{name}\" of a {kind}"))
+        .because(ScanCause::MissingContent);
     if kind == GeoJsonType::FeatureCollection {
-        problem += "; hint: if it has none, write \"features\": []";
+        return error.with_remedy(ScanRemedy::EmptyFeatures);
     }
-    ScanError::new(at, problem).because(ScanCause::MissingContent)
+    error
 }
 
 pub(super) struct Scanner<'a, V> {

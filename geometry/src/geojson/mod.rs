@@ -45,6 +45,7 @@ pub use lines::LineGroup;
 pub(crate) use lines::{bounds_of_positions, less, more};
 pub use mend::{Flaw, Mending};
 pub use options::{MemberRanges, ScanOptions, Validity};
+pub use problems::ScanRemedy;
 pub use visit::{GeoJsonType, GeometryType, Position, Visitor};
 
 /// Error for an invalid body, with its position.
@@ -55,6 +56,8 @@ pub struct ScanError {
     pub at: usize,
     /// The cause and, where it helps, what was expected.
     pub problem: String,
+    /// What helps, if the cause does not say it.
+    pub remedy: Option<ScanRemedy>,
     cause: ScanCause,
 }
 
@@ -66,6 +69,7 @@ impl ScanError {
         Self {
             at,
             problem: problem.into(),
+            remedy: None,
             cause: ScanCause::Other,
         }
     }

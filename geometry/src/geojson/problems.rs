@@ -1,6 +1,6 @@
 //! Problems of a body that a reader can explain better than the scanner.
 
-use super::ScanError;
+use super::{Epsg, ScanError};
 
 /// Why a body is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,13 +14,27 @@ pub(super) enum ScanCause {
     Other,
 }
 
-/// Ends the problem of coordinates that are too large for degrees.
-pub(super) const DECLARE_CRS: &str =
-    "for projected coordinates, declare their reference system as EPSG:n (setting `crs`)";
+/// What helps against an invalid body. Each reader has its own words for that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanRemedy {
+    /// A collection without features needs an empty list of them.
+    EmptyFeatures,
+    /// The coordinates are too large for degrees, so they may be projected.
+    DeclareProjection,
+    /// The member `crs` has no name.
+    IgnoreCrs,
+    /// The member `crs` names another CRS than WGS 84, with this code if it is understood.
+    DeclareCrs(Option<Epsg>),
+}
 
 impl ScanError {
     pub(super) fn because(self, cause: ScanCause) -> Self {
         Self { cause, ..self }
+    }
+
+    pub(super) fn with_remedy(self, remedy: ScanRemedy) -> Self {
+        let remedy = Some(remedy);
+        Self { remedy, ..self }
     }
 
     /// Returns whether the body is not UTF-8.
@@ -42,13 +56,5 @@ impl ScanError {
             self.cause,
             ScanCause::MissingType | ScanCause::MissingContent
         )
-    }
-
-    /// Returns the problem, with `advice` instead of any advice to declare a CRS.
-    pub fn with_crs_advice(self, advice: &str) -> String {
-        match self.problem.strip_suffix(DECLARE_CRS) {
-            Some(cause) => format!("{cause}{advice}"),
-            None => self.problem,
-        }
     }
 }

@@ -215,7 +215,7 @@ impl<'a, V: Visitor> Densifier<'a, V> {
         self.allowance = self
             .allowance
             .checked_sub(1)
-            .ok_or("cannot transform the body: its edges are too long; hint: densify them")?;
+            .ok_or("cannot transform the body: its edges are too long; densify them")?;
         self.visitor.inserted(Position { x, y, z });
         Ok(())
     }

@@ -38,7 +38,7 @@ pub enum WkbError {
     #[error("unknown reference system \"EPSG:{0}\": expected EPSG:n, such as EPSG:2056")]
     UnknownSystem(u32),
     /// See [`GEODESIC_POSITIONS`](crate::limits::GEODESIC_POSITIONS).
-    #[error("its geodesic edges need too many positions; hint: divide the geometry")]
+    #[error("its geodesic edges need too many positions; divide the geometry")]
     TooManyPositions,
     /// A value in the geometry column of a GeoPackage does not begin as it must.
     #[error("the geometry has no valid header of a GeoPackage")]

@@ -154,7 +154,7 @@ pub(super) async fn verify_all(
                     verified.examples.push(format!(
                         "cannot mark {}: {}",
                         body.claim.key(),
-                        fault.detail
+                        fault.message
                     ));
                 }
                 Err(_) => {}
@@ -225,14 +225,15 @@ impl VerifiedBodies {
             return Finding::ok(check, format!("{topic}: {count} fetched and verified"));
         }
 
-        let mut detail = format!(
+        let mut detail = message!(
             "{topic}: cannot verify {bad} of {count} bodies: {}",
             self.examples.join("; ")
         );
         if !self.marked.is_empty() {
             let count = self.marked.len();
-            detail +=
-                &format!("; marked {count} of them as damaged; publish them again to replace them");
+            detail = message!(
+                "{detail}; marked {count} of them as damaged; publish them again to replace them"
+            );
         }
         if self.is_wrong {
             Finding::wrong(check, detail)
@@ -248,8 +249,8 @@ fn describe(body: &SelectedBody, fault: &Fault) -> String {
         .timestamp
         .map_or(String::new(), |time| format!(" of {}", time.to_rfc3339()));
     let reason = match fault.kind {
-        FaultKind::Mismatch => &*fault.detail,
-        kind => kind.reason(),
+        FaultKind::Mismatch => fault.message.clone(),
+        kind => kind.reason().into(),
     };
     format!("{}{time}: {reason} ({})", body.position, body.claim.key())
 }
@@ -403,10 +404,10 @@ impl TopicContents {
             let ahead = newest.since(now);
             let check = "clock of the records";
             findings.push(if ahead <= audit.settings.clock_tolerance {
-                let detail = format!("{topic}: no record is newer than the store's time");
+                let detail = message!("{topic}: no record is newer than the store's time");
                 Finding::ok(check, detail)
             } else {
-                let detail = format!(
+                let detail = message!(
                     "{topic}: a record is {:.0} s newer than the store's time; check the producers' clocks",
                     ahead.as_secs_f64()
                 );
@@ -416,9 +417,12 @@ impl TopicContents {
 
         if self.sizes.count() > 0 {
             let sizes = self.sizes.report();
-            let detail = format!(
+            let detail = message!(
                 "{topic}: 99 % of {} bodies have at most {} bytes; the suggested inline limit is {}, the current one is {}",
-                sizes.count, sizes.p99, sizes.inline_limit, audit.settings.inline_limit_bytes
+                sizes.count,
+                sizes.p99,
+                sizes.inline_limit,
+                audit.settings.inline_limit_bytes
             );
             findings.push(Finding::ok("inline limit", detail));
         }

@@ -47,7 +47,7 @@ fn finding(check: &'static str, result: object_store::Result<()>) -> Finding {
     match result.map_err(Fault::from) {
         Ok(()) => Finding::ok(check, "allowed"),
         Err(fault) => {
-            let detail = format!("the request failed: {}", fault.one_line());
+            let detail = message!("the request failed: {}", fault.one_line());
             Finding::of(check, &Fault::new(fault.kind, detail))
         }
     }
@@ -77,7 +77,7 @@ pub(super) async fn clock(clock: &StoreClock, tolerance: Duration) -> Finding {
     let skew = before.since(reported).max(reported.since(after));
     // Many stores report the time in whole seconds, rounded down.
     let skew = skew.saturating_sub(Duration::from_secs(1));
-    let detail = format!(
+    let detail = message!(
         "the clocks of the store and this machine differ by {:.1} s",
         skew.as_secs_f64()
     );
@@ -85,7 +85,7 @@ pub(super) async fn clock(clock: &StoreClock, tolerance: Duration) -> Finding {
         return Finding::ok(check, detail);
     }
 
-    let detail = format!(
+    let detail = message!(
         "{detail}, more than {} s; synchronize both with a time server",
         tolerance.as_secs()
     );

@@ -14,7 +14,7 @@ mod topics;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use geoclaim_common::{
-    Fault,
+    Fault, Message, ToMessage,
     kafka::KafkaSettings,
     limits,
     retention::{ProtocolTiming, states},
@@ -46,39 +46,39 @@ pub struct Finding {
     /// Status of the check.
     pub status: Status,
     /// What the check found, and what to do.
-    pub detail: String,
+    pub detail: Message,
 }
 
 impl Finding {
-    fn ok(check: &'static str, detail: impl Into<String>) -> Self {
+    fn ok(check: &'static str, detail: impl ToMessage) -> Self {
         Self {
             check,
             status: Status::Ok,
-            detail: detail.into(),
+            detail: detail.to_message(),
         }
     }
 
-    fn wrong(check: &'static str, detail: impl Into<String>) -> Self {
+    fn wrong(check: &'static str, detail: impl ToMessage) -> Self {
         Self {
             check,
             status: Status::Wrong,
-            detail: detail.into(),
+            detail: detail.to_message(),
         }
     }
 
-    fn unknown(check: &'static str, detail: impl Into<String>) -> Self {
+    fn unknown(check: &'static str, detail: impl ToMessage) -> Self {
         Self {
             check,
             status: Status::Unknown,
-            detail: detail.into(),
+            detail: detail.to_message(),
         }
     }
 
     /// Converts a fault to a finding: unknown if a system is unavailable, otherwise wrong.
     pub fn of(check: &'static str, fault: &Fault) -> Self {
         match fault.kind {
-            geoclaim_common::FaultKind::Unavailable => Self::unknown(check, &*fault.detail),
-            _ => Self::wrong(check, &*fault.detail),
+            geoclaim_common::FaultKind::Unavailable => Self::unknown(check, &fault.message),
+            _ => Self::wrong(check, &fault.message),
         }
     }
 }

@@ -36,7 +36,7 @@ impl Topic {
 pub(super) fn describe(kafka: &KafkaSettings, name: &str, has_state: bool) -> Topic {
     let facts = topic_facts(kafka, name).and_then(|facts| {
         facts.ok_or_else(|| {
-            Fault::configuration(format!("topic {name} does not exist at {}", kafka.brokers))
+            Fault::configuration(message!("topic {name} does not exist at {}", kafka.brokers))
         })
     });
     let retention = facts.clone().and_then(|_| {
@@ -77,7 +77,7 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
         Some(_) => {
             let harm =
                 "compaction drops earlier envelopes of a key, and never deletes the last one";
-            let detail = format!("{name} is compacted: {harm}; set cleanup.policy=delete");
+            let detail = message!("{name} is compacted: {harm}; set cleanup.policy=delete");
             Finding::wrong("cleanup.policy", detail)
         }
         None => unreported("cleanup.policy", name),
@@ -93,7 +93,7 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
             } else {
                 format!("for {}", days(*kept))
             };
-            let detail = format!("{name} keeps records {period}; {earliest}");
+            let detail = message!("{name} keeps records {period}; {earliest}");
             Finding::ok("retention", detail)
         }
         Err(fault) => Finding::of("retention", fault),
@@ -106,7 +106,7 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
         ),
         Some(TimestampType::Create) => {
             let better = "prefer LogAppendTime, which does not depend on producers' clocks";
-            let detail = format!("{name}: producers set the time of records; {better}");
+            let detail = message!("{name}: producers set the time of records; {better}");
             Finding::ok("message.timestamp.type", detail)
         }
         None => unreported("message.timestamp.type", name),
@@ -115,7 +115,7 @@ pub(super) fn findings(topic: &Topic, settings: &AuditSettings) -> Vec<Finding> 
     let needed_bytes = settings.inline_limit_bytes + limits::RECORD_OVERHEAD_BYTES;
     let sizes = match facts.max_message_bytes {
         Some(max_bytes) if needed_bytes > max_bytes => {
-            let detail = format!(
+            let detail = message!(
                 "{name} accepts records of {max_bytes} bytes, but the inline limit of {} needs {needed_bytes}; raise max.message.bytes or lower the inline limit",
                 settings.inline_limit_bytes
             );
@@ -149,12 +149,12 @@ fn replicas(
 ) -> Finding {
     let wanted = (*brokers).min(3);
     if *replicas >= wanted {
-        let detail = format!("{name}: replicas {replicas}, brokers {brokers}");
+        let detail = message!("{name}: replicas {replicas}, brokers {brokers}");
         return Finding::ok("replication", detail);
     }
 
     let what = format!("{name} has {replicas} replicas on {brokers} brokers");
-    let detail = format!("{what}; use {wanted} or more, or a broken disk can lose envelopes");
+    let detail = message!("{what}; use {wanted} or more, or a broken disk can lose envelopes");
     Finding::wrong("replication", detail)
 }
 
@@ -184,7 +184,7 @@ fn in_sync(name: &str, facts: &TopicFacts) -> Finding {
         ),
         Some(min_replicas) if min_replicas < wanted => {
             let harm = "an acknowledged envelope may be on only one disk";
-            let detail = format!(
+            let detail = message!(
                 "{name}: {min_replicas} of {} replicas: {harm}; set it to {wanted}",
                 facts.replicas
             );
@@ -211,7 +211,7 @@ pub(super) fn dead_letters(topics: &[Topic], name: &str, letters: &str) -> Optio
     Some(match (envelopes_ms, letters_ms) {
         (Some(envelopes_ms), Some(letters_ms)) if letters_ms < envelopes_ms => {
             let harm = "a dead letter can expire before its envelope; lengthen retention.ms";
-            let detail = format!("{letters} keeps records for a shorter time than {name}: {harm}");
+            let detail = message!("{letters} keeps records for a shorter time than {name}: {harm}");
             Finding::wrong(check, detail)
         }
         (Some(_), Some(_)) => Finding::ok(
@@ -252,13 +252,13 @@ pub(super) fn boundary(
     let boundary = match boundary {
         Ok(boundary) => boundary,
         Err(fault) => {
-            let detail = format!("the retention boundary is unknown: {}", fault.detail);
+            let detail = message!("the retention boundary is unknown: {}", fault.message);
             return [
                 "retention boundary",
                 "lifecycle of the bucket",
                 "retention of the ledger",
             ]
-            .map(|check| Finding::unknown(check, &*detail))
+            .map(|check| Finding::unknown(check, &detail))
             .into();
         }
     };
@@ -305,10 +305,10 @@ fn expires(lifecycle: &Lifecycle, boundary: Duration, has_state: bool) -> Findin
                 days(needed)
             ),
         ),
-        Lifecycle::Wrong(why) => Finding::wrong(check, &**why),
+        Lifecycle::Wrong(why) => Finding::wrong(check, why),
         Lifecycle::Unknown(why) => Finding::unknown(
             check,
-            Setting::Lifecycle.after(format!("the lifecycle is unknown ({why}); say after which time the bucket deletes bodies, or never")),
+            Setting::Lifecycle.after(message!("the lifecycle is unknown ({why}); say after which time the bucket deletes bodies, or never")),
         ),
     }
 }
@@ -344,7 +344,7 @@ fn ledger(topics: &[Topic], boundary: Duration, settings: &AuditSettings) -> Fin
                 days(needed)
             ),
         ),
-        Err(fault) => Finding::unknown(check, fault.detail),
+        Err(fault) => Finding::unknown(check, fault.message),
     }
 }
 

@@ -4,7 +4,7 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use geoclaim_common::{Timestamp, stream::Header};
+use geoclaim_common::{Message, Timestamp, stream::Header};
 use serde_json::Value;
 
 use super::{ForeignChange, ForeignEvent, Members, pointer::Pointer, scalar, unquoted};
@@ -34,14 +34,14 @@ impl Attributes {
 }
 
 /// Converts an event whose attributes are members beside the data.
-pub(super) fn structured(members: &Members<'_>) -> Result<ForeignEvent, String> {
+pub(super) fn structured(members: &Members<'_>) -> Result<ForeignEvent, Message> {
     let attributes = Attributes::read(|name| members.text(name));
     let data = match (members.raw("data"), members.text("data_base64")) {
         (Some(data), _) => Some(Bytes::copy_from_slice(data.as_bytes())),
         (None, Some(encoded)) => Some(
             BASE64_STANDARD
                 .decode(encoded)
-                .map_err(|error| format!("cannot decode data_base64: {error}"))?
+                .map_err(|error| message!("cannot decode data_base64: {error}"))?
                 .into(),
         ),
         (None, None) => None,
@@ -50,7 +50,7 @@ pub(super) fn structured(members: &Members<'_>) -> Result<ForeignEvent, String> 
 }
 
 /// Converts an event whose attributes are headers. Returns `None` for another record.
-pub(super) fn binary(value: &Bytes, headers: &[Header]) -> Result<Option<ForeignEvent>, String> {
+pub(super) fn binary(value: &Bytes, headers: &[Header]) -> Result<Option<ForeignEvent>, Message> {
     let header = |name: &str| {
         let (_, value) = headers
             .iter()
@@ -68,7 +68,7 @@ fn is_version(part: &str) -> bool {
         .is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
-fn convert(attributes: Attributes, data: Option<Bytes>) -> Result<ForeignEvent, String> {
+fn convert(attributes: Attributes, data: Option<Bytes>) -> Result<ForeignEvent, Message> {
     // A type can end with a version, such as `item.deleted.v1`.
     let action = attributes.kind.rsplit('.').find(|part| !is_version(part));
     let is_deletion = matches!(action, Some("delete" | "deleted" | "remove" | "removed"));

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use geoclaim_common::{Setting, Timestamp};
+use geoclaim_common::{Message, Setting, Timestamp};
 use geoclaim_geometry::{
     geojson::Epsg,
     wkb::{self, GeodesicEdges},
@@ -129,12 +129,14 @@ pub(super) fn convert(
     record: &ForeignRecord<'_>,
     columns: &[String],
     notes: &InputNotes,
-) -> Result<Option<ForeignEvent>, String> {
+) -> Result<Option<ForeignEvent>, Message> {
     let inner = payload(members);
     let event = inner.as_ref().unwrap_or(members);
     if !is_event(event) {
         if is_flattened(event) {
-            return Err("cannot publish the row: it has no \"op\" and \"after\"; hint: remove the transform ExtractNewRecordState from the connector".into());
+            return Err(message!(
+                "cannot publish the row: it has no \"op\" and \"after\"; hint: remove the transform ExtractNewRecordState from the connector"
+            ));
         }
         return Ok(None);
     }
@@ -177,10 +179,10 @@ pub(super) fn convert(
                     && (operation == "u" && before.is_none()
                         || doubts_nulls && after.values().any(Value::is_null)) =>
                 {
-                    return Err(toast::lacking_column("with the geometry"));
+                    return Err(toast::lacking_column("with the geometry").into());
                 }
                 [name] if doubts_nulls && after.get(name) == Some(&Value::Null) => {
-                    return Err(toast::lacking_column(name));
+                    return Err(toast::lacking_column(name).into());
                 }
                 _ => {}
             }
@@ -192,12 +194,14 @@ pub(super) fn convert(
         }
         (Some("m"), _) => ForeignChange::Nothing,
         (Some("t"), _) => {
-            let problem = "the table was truncated, and the event does not name its rows; hint: delete their features by id";
+            let problem = message!(
+                "the table was truncated, and the event does not name its rows; hint: delete their features by id"
+            );
             return Err(Setting::Delete.after(problem));
         }
         (other, _) => {
             let name = other.unwrap_or_default();
-            return Err(format!("unknown operation {name:?} of Debezium"));
+            return Err(message!("unknown operation {name:?} of Debezium"));
         }
     };
 
@@ -253,13 +257,13 @@ fn check_columns(
     row: &Map<String, Value>,
     schema: &Value,
     may_be_partial: bool,
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let fields = fields(schema);
     for (name, value) in row {
         let schema = fields.get(&**name).copied().unwrap_or(&Value::Null);
         let is_doubtful = may_be_partial && value.is_null() && toast::lacks_placeholder(schema);
         if is_doubtful || toast::is_placeholder(value, schema) {
-            return Err(toast::lacking_column(name));
+            return Err(toast::lacking_column(name).into());
         }
     }
     Ok(())
@@ -271,7 +275,7 @@ fn id_of(
     key: Option<&[u8]>,
     row: Option<&Map<String, Value>>,
     schema: &Value,
-) -> Result<String, String> {
+) -> Result<String, Message> {
     let fields = fields(schema);
     let part_of = |name: &str, value| key_part(value, fields.get(name).unwrap_or(&&Value::Null));
     let own_id = row.and_then(|row| part_of("id", row.get("id")?));
@@ -288,7 +292,7 @@ fn id_of(
         Ok(Value::Null) => None,
         // Any other column `id` can be the same in several rows.
         _ => return own_id.filter(|id| is_key_of(id, key)).ok_or_else(|| {
-            "cannot publish the row: its key is no JSON object; hint: set key.converter=org.apache.kafka.connect.json.JsonConverter in the connector".to_owned()
+            message!("cannot publish the row: its key is no JSON object; hint: set key.converter=org.apache.kafka.connect.json.JsonConverter in the connector")
         }),
     };
 
@@ -296,13 +300,13 @@ fn id_of(
         Some(columns) => {
             let parts = columns.iter().map(|(name, value)| {
                 part_of(name, value).ok_or_else(|| {
-                    format!("column {name} of the key has no simple value; hint: choose other columns with message.key.columns")
+                    message!("column {name} of the key has no simple value; hint: choose other columns with message.key.columns")
                 })
             });
             Ok(parts.collect::<Result<Vec<_>, _>>()?.join(":"))
         }
         None => own_id
-            .ok_or_else(|| "the row has no key; hint: add a primary key to the table".to_owned()),
+            .ok_or_else(|| message!("the row has no key; hint: add a primary key to the table")),
     }
 }
 
@@ -380,8 +384,8 @@ fn feature(
     schema: &Value,
     columns: &[String],
     notes: &InputNotes,
-) -> Result<ForeignFeature, String> {
-    let Columns(mut row) = serde_json::from_str(row).map_err(|error| error.to_string())?;
+) -> Result<ForeignFeature, Message> {
+    let Columns(mut row) = serde_json::from_str(row).map_err(|error| message!("{error}"))?;
     let fields = fields(schema);
     let json_of = |name: &str, value: &Value| {
         connect::decoded(value, fields.get(name).unwrap_or(&&Value::Null))
@@ -390,7 +394,7 @@ fn feature(
     let mut spatial = Vec::new();
     for name in columns {
         let Some(index) = row.iter().position(|(own, _)| own == name) else {
-            return Err(Setting::GeometryColumns.after(format!(
+            return Err(Setting::GeometryColumns.after(message!(
                 "cannot publish the row: the event has no column {name:?}; hint: if that column is generated, make it an ordinary one, and update the row again; hint: if the name is wrong, correct it, and repeat with a new group"
             )));
         };
@@ -419,7 +423,7 @@ fn feature(
     };
     let shape = shape.map_err(|why| {
         let names: Vec<_> = spatial.iter().map(|(name, _)| &**name).collect();
-        format!("column {}: {why}", names.join(" and "))
+        message!("column {}: {why}", names.join(" and "))
     })?;
 
     let (geometry, crs) = shape.unwrap_or_else(|| ("null".into(), None));
@@ -450,7 +454,7 @@ type ColumnGeometry = (String, Option<Epsg>);
 fn written_shape(
     values: impl Iterator<Item = String>,
     notes: &InputNotes,
-) -> Result<Option<ColumnGeometry>, String> {
+) -> Result<Option<ColumnGeometry>, Message> {
     // A column of text, or of `jsonb` without a schema, arrives as a string.
     let texts: Vec<String> = values
         .map(|json| serde_json::from_str(&json).unwrap_or(json))
@@ -466,11 +470,11 @@ fn typed_shape(
     value: &Value,
     kind: Option<&str>,
     notes: &InputNotes,
-) -> Result<ColumnGeometry, String> {
+) -> Result<ColumnGeometry, Message> {
     let encoded = value["wkb"].as_str().unwrap_or_default();
     let bytes = BASE64_STANDARD
         .decode(encoded)
-        .map_err(|error| format!("cannot decode the geometry: {error}"))?;
+        .map_err(|error| message!("cannot decode the geometry: {error}"))?;
     let edges = if kind == Some("Geography") {
         GeodesicEdges::named("spherical")
     } else {
@@ -487,7 +491,7 @@ fn shape_of_wkb(
     bytes: &[u8],
     edges: Option<&GeodesicEdges>,
     notes: &InputNotes,
-) -> Result<ColumnGeometry, String> {
+) -> Result<ColumnGeometry, Message> {
     let converted = wkb::to_straight_geojson(bytes, edges, wkb::to_geojson)?;
     for (has_happened, note) in [
         (converted.has_curves, NoteKind::Curves),

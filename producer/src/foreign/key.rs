@@ -1,13 +1,14 @@
 //! Finds the id of a feature in the key of a tombstone.
 
 use super::Members;
+use geoclaim_common::Message;
 use geoclaim_sources::identity::{self, number_id};
 
 /// Returns the id in a key: plain text, a JSON string, or a member of a JSON object. That is the
 /// one that `property` names, or else the only one.
-pub(crate) fn id_in_key(key: Option<&[u8]>, property: Option<&str>) -> Result<String, String> {
+pub(crate) fn id_in_key(key: Option<&[u8]>, property: Option<&str>) -> Result<String, Message> {
     find_id(key.unwrap_or_default(), property).map_err(|cause| {
-        format!("cannot delete a feature: the key of the tombstone {cause}; hint: use the id of the feature as the key")
+        message!("cannot delete a feature: the key of the tombstone {cause}; hint: use the id of the feature as the key")
     })
 }
 

@@ -19,7 +19,7 @@ mod wis2;
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use geoclaim_common::{Timestamp, stream::Header};
+use geoclaim_common::{Message, Timestamp, stream::Header};
 use geoclaim_geometry::geojson::Epsg;
 use geoclaim_sources::{identity::number_id, read::InputNotes};
 use serde_json::{Map, Value, value::RawValue};
@@ -116,7 +116,7 @@ pub fn convert(
     record: &ForeignRecord<'_>,
     columns: &[String],
     notes: &InputNotes,
-) -> Result<ForeignEvent, String> {
+) -> Result<ForeignEvent, Message> {
     let empty = Bytes::new();
     // This comes before the tombstone, because a binary CloudEvent can have only headers.
     if let Some(event) = cloud_event::binary(record.value.unwrap_or(&empty), record.headers)? {

@@ -10,7 +10,9 @@
 use std::io::Read as _;
 
 use bytes::Bytes;
-use geoclaim_common::{Digest, Fault, FaultKind, store::download, stream::Header, task::blocking};
+use geoclaim_common::{
+    Digest, Fault, FaultKind, Message, store::download, stream::Header, task::blocking,
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 use url::Url;
@@ -65,7 +67,7 @@ pub(super) enum Flagged {
 }
 
 /// Reads a value of `large-message-serde`. Returns `None` for another record.
-pub(super) fn flagged(value: &Bytes, headers: &[Header]) -> Result<Option<Flagged>, String> {
+pub(super) fn flagged(value: &Bytes, headers: &[Header]) -> Result<Option<Flagged>, Message> {
     let header = |names: &[&str]| {
         let (_, value) = headers.iter().find(|(name, _)| names.contains(&&**name))?;
         value.as_deref()?.first().copied()
@@ -92,7 +94,9 @@ pub(super) fn flagged(value: &Bytes, headers: &[Header]) -> Result<Option<Flagge
         Some(1) => Packing::Gzip,
         Some(4) => Packing::Zstd,
         Some(_) => {
-            return Err("the body is compressed with snappy or lz4; hint: use gzip or zstd".into());
+            return Err(message!(
+                "the body is compressed with snappy or lz4; hint: use gzip or zstd"
+            ));
         }
     };
     Ok(Some(Flagged::Elsewhere(Pointer {
@@ -138,7 +142,7 @@ impl Pointer {
     }
 
     /// Reads a claim check in JSON. Returns `None` for another record.
-    pub(super) fn of(value: &Bytes) -> Result<Option<Self>, String> {
+    pub(super) fn of(value: &Bytes) -> Result<Option<Self>, Message> {
         // These formats name themselves near their start, so a large feature is not parsed.
         let start = &value[..value.len().min(100)];
         let mentions = |word: &str| memchr::memmem::find(start, word.as_bytes()).is_some();
@@ -165,7 +169,7 @@ impl Pointer {
         let packing = match text(&["compression"]) {
             None => Packing::Plain,
             Some("gzip") => Packing::Gzip,
-            Some(other) => return Err(format!("unknown compression {other:?} of the body")),
+            Some(other) => return Err(message!("unknown compression {other:?} of the body")),
         };
         let key = utf8_percent_encode(key, ENCODED);
         Ok(Some(Self {
@@ -198,7 +202,7 @@ impl Pointer {
     fn check(&self, stored: Bytes, max_bytes: u64) -> Result<Bytes, Fault> {
         let bytes = self.unpack(stored, max_bytes)?;
 
-        let fault = |kind, why: &str| Fault::new(kind, format!("{} {why}", self.place()));
+        let fault = |kind, why: &str| Fault::new(kind, message!("{} {why}", self.place()));
         if self
             .length
             .is_some_and(|length| length != bytes.len() as u64)
@@ -233,7 +237,7 @@ impl Pointer {
         };
 
         let cannot =
-            |kind, why: String| Fault::new(kind, format!("cannot unpack {}: {why}", self.place()));
+            |kind, why: String| Fault::new(kind, message!("cannot unpack {}: {why}", self.place()));
         result.map_err(|error| cannot(FaultKind::Corrupt, error.to_string()))?;
         if unpacked.len() as u64 > max_bytes {
             let why = format!("it has more than {max_bytes} bytes");

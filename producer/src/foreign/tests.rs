@@ -3,7 +3,7 @@ use super::*;
 const POINT: &str = r#"{"type":"Feature","id":"a","geometry":{"type":"Point","coordinates":[1,2]},"properties":{}}"#;
 
 fn convert(record: &ForeignRecord<'_>) -> Result<ForeignEvent, String> {
-    super::convert(record, &[], &InputNotes::default())
+    super::convert(record, &[], &InputNotes::default()).map_err(|why| why.to_string())
 }
 
 fn event(key: &str, value: &str) -> ForeignEvent {

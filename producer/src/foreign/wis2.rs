@@ -8,7 +8,7 @@ use std::io::Read as _;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use geoclaim_common::Timestamp;
+use geoclaim_common::{Message, Timestamp};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 
@@ -21,7 +21,7 @@ const CONTENT_BYTES: u64 = 1 << 20;
 pub(super) fn convert(
     value: &Bytes,
     members: &Members<'_>,
-) -> Result<Option<ForeignEvent>, String> {
+) -> Result<Option<ForeignEvent>, Message> {
     let is_message = members
         .raw("conformsTo")
         .is_some_and(|uris| uris.contains("wis2-notification-message"));
@@ -69,7 +69,7 @@ pub(super) fn convert(
 }
 
 /// Returns the verified data inside of a message, if it has any.
-fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, String> {
+fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, Message> {
     let Some(content) = properties.get("content").and_then(Value::as_object) else {
         return Ok(None);
     };
@@ -79,7 +79,7 @@ fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, String> {
     let decode = || {
         BASE64_STANDARD
             .decode(value)
-            .map_err(|error| format!("cannot decode the content: {error}"))
+            .map_err(|error| message!("cannot decode the content: {error}"))
     };
     let bytes = match text("encoding") {
         None | Some("utf-8") => value.as_bytes().to_vec(),
@@ -90,15 +90,15 @@ fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, String> {
             flate2::read::MultiGzDecoder::new(&*packed)
                 .take(CONTENT_BYTES + 1)
                 .read_to_end(&mut unpacked)
-                .map_err(|error| format!("cannot unpack the content: {error}"))?;
+                .map_err(|error| message!("cannot unpack the content: {error}"))?;
             if unpacked.len() as u64 > CONTENT_BYTES {
-                return Err(format!(
+                return Err(message!(
                     "cannot unpack the content: it has more than {CONTENT_BYTES} bytes"
                 ));
             }
             unpacked
         }
-        Some(other) => return Err(format!("unknown encoding {other:?} of the content")),
+        Some(other) => return Err(message!("unknown encoding {other:?} of the content")),
     };
 
     if let Some(integrity) = properties.get("integrity") {
@@ -108,7 +108,7 @@ fn content(properties: &Map<String, Value>) -> Result<Option<Bytes>, String> {
 }
 
 /// Compares data with its digest. Other methods than SHA-2 are not checked.
-fn verify(bytes: &[u8], integrity: &Value) -> Result<(), String> {
+fn verify(bytes: &[u8], integrity: &Value) -> Result<(), Message> {
     let digest = match integrity["method"].as_str().unwrap_or_default() {
         "sha256" => BASE64_STANDARD.encode(Sha256::digest(bytes)),
         "sha384" => BASE64_STANDARD.encode(Sha384::digest(bytes)),

@@ -34,7 +34,7 @@ pub async fn read_feature_list(store: &Store, topic: &str) -> Result<HashSet<Str
         return Ok(HashSet::new());
     };
     unpack(&packed).map_err(|error| {
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "cannot read the list of published features: {path} in the store is damaged: {error}; hint: delete it"
         ))
     })

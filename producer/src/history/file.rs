@@ -55,7 +55,7 @@ pub(super) fn events_of(
         .strip_prefix(HEADER)
         .filter(|entries| entries.len().is_multiple_of(24))
     else {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot read the history of a run: {path} in the store is not a run history; hint: delete it, or use another run name"
         )));
     };

@@ -264,7 +264,7 @@ async fn what_is_no_history_is_an_error_that_says_what_to_do() {
         .await
         .unwrap_err();
     assert!(
-        fault.kind == FaultKind::Configuration && fault.detail.contains("delete it"),
+        fault.kind == FaultKind::Configuration && fault.to_string().contains("delete it"),
         "{fault}"
     );
 }

@@ -146,7 +146,7 @@ impl PublisherBuilder {
         let mut publisher = self.publisher;
         let unit = publisher.settings.event_unit;
         let filter = ColumnFilter::of(&publisher.input_run(), Default::default(), unit).map_err(
-            |problem| Fault::configuration(format!("cannot withhold columns: {problem}")),
+            |problem| Fault::configuration(message!("cannot withhold columns: {problem}")),
         )?;
         publisher.column_filter = filter.map(|filter| Arc::new(Mutex::new(filter)));
 

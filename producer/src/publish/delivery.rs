@@ -319,9 +319,9 @@ impl<'a> PublishRun<'a> {
         let envelope = &mut event.envelope;
         // The events of a feature must keep their order, so none is sent after a failed one.
         if self.failed_features.contains(&envelope.feature_id) {
-            let problem =
+            let problem = message!(
                 "cannot publish the event: an earlier event of the feature failed; hint: repeat the run"
-                    .to_owned();
+            );
             self.fail(event.failure(problem), reply);
             return None;
         }
@@ -346,7 +346,7 @@ impl<'a> PublishRun<'a> {
         let mut decision = match decision {
             Ok(decision) => decision,
             Err(fault) if fault.kind == FaultKind::Rejected => {
-                let problem = ReadProblem::new(event.location, fault.detail);
+                let problem = ReadProblem::new(event.location, fault.message);
                 let failure = UnpublishedEvent::of_body(&event.source, &event.span, problem, false);
                 self.fail(*failure, reply);
                 return None;

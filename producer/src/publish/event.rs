@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use geoclaim_common::{Body, Envelope, Fault, FaultKind, budget::Reservation, telemetry::trace};
+use geoclaim_common::{
+    Body, Envelope, Fault, FaultKind, ToMessage, budget::Reservation, telemetry::trace,
+};
 use geoclaim_sources::read::{ReadProblem, SourceLocation};
 use tracing::Span;
 
@@ -66,13 +68,13 @@ impl PreparedEvent {
 
     /// Describes this event as the one at which a fault stops the run.
     pub(super) fn stopped_by(&self, fault: Fault) -> UnpublishedEvent {
-        let mut failure = self.failure(fault.detail.clone());
+        let mut failure = self.failure(fault.message.clone());
         failure.stop = Some(fault);
         failure
     }
 
     /// Describes the failure of this event.
-    pub(super) fn failure(&self, problem: String) -> UnpublishedEvent {
+    pub(super) fn failure(&self, problem: impl ToMessage) -> UnpublishedEvent {
         UnpublishedEvent::failed(
             &self.source,
             self.location,
@@ -96,13 +98,13 @@ impl UnpublishedEvent {
         source: &str,
         location: SourceLocation,
         feature_id: String,
-        problem: String,
+        problem: impl ToMessage,
     ) -> Self {
         Self {
             problem: Problem {
                 source: source.to_owned(),
                 place: location,
-                problem,
+                problem: problem.to_message(),
                 kind: ProblemKind::Failed,
             },
             feature_id: Some(feature_id),
@@ -132,7 +134,7 @@ impl UnpublishedEvent {
         fault: Fault,
         putter: &Putter,
     ) -> Self {
-        let mut failure = event.failure(fault.detail.clone());
+        let mut failure = event.failure(fault.message.clone());
         if fault.kind == FaultKind::Configuration || putter.is_out().await {
             failure.stop = Some(fault);
         }

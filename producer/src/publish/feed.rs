@@ -230,7 +230,7 @@ impl Publisher {
         let length = raw.bytes.len() as u64;
         let limit = self.settings.body_bytes;
         if length > limit {
-            let problem = format!(
+            let problem = message!(
                 "the feature has {length} bytes, and the limit is {limit}; hint: raise the limit"
             );
             return Err(ReadProblem::new(
@@ -275,7 +275,7 @@ impl Publisher {
             let id = &event.envelope.feature_id;
             match forget_deleted(&publisher.store, std::slice::from_ref(id)).await {
                 Ok(()) => Ok(event),
-                Err(fault) => Err(Box::new(event.failure(fault.detail))),
+                Err(fault) => Err(Box::new(event.failure(fault.message))),
             }
         };
         IdentifiedEvent::Pending(id, Box::pin(work))

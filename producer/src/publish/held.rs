@@ -105,7 +105,7 @@ impl HeldEvents {
                 let event = self
                     .read_event(&mut file, &budgets, &runtime)
                     .map_err(|fault| {
-                        let problem = fault.detail.clone();
+                        let problem = fault.message.clone();
                         let mut failure = UnpublishedEvent::failed(
                             "",
                             SourceLocation::default(),

@@ -22,7 +22,7 @@ use futures_util::{
     future::{BoxFuture, Either, maybe_done},
     stream::{self, FuturesUnordered},
 };
-use geoclaim_common::{FaultKind, clock::Stopwatch, task::in_task};
+use geoclaim_common::{FaultKind, Message, clock::Stopwatch, task::in_task};
 use geoclaim_sources::{identity::EventIds, read::SourceLocation};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
@@ -195,7 +195,7 @@ impl IndependentFeed {
             .as_ref()
             .is_some_and(|caller| caller.strong_count() == 0)
         {
-            return Err(deadline.unpublished("its caller has left".to_owned()));
+            return Err(deadline.unpublished("its caller has left".into()));
         }
 
         let is_stored = event.stored.is_some();
@@ -337,13 +337,13 @@ impl Deadline {
 
     fn failure(&self, awaited: &str) -> Box<UnpublishedEvent> {
         let waited = Duration::from_millis(self.arrived.elapsed().as_millis() as u64);
-        self.unpublished(format!(
+        self.unpublished(message!(
             "after {:?}, it still waits for {awaited}; hint: repeat it under the same event id",
             self.timeout.min(waited)
         ))
     }
 
-    fn unpublished(&self, problem: String) -> Box<UnpublishedEvent> {
+    fn unpublished(&self, problem: Message) -> Box<UnpublishedEvent> {
         Box::new(UnpublishedEvent {
             problem: Problem {
                 source: SOURCE.to_owned(),

@@ -135,7 +135,7 @@ impl Publisher {
         if options.long_edges == LongEdges::Reject
             && let Some([from, to]) = ambiguous_edge(&raw.bytes, &options.scan)
         {
-            let problem = Setting::LongEdges.after(format!(
+            let problem = Setting::LongEdges.after(message!(
                 "the edge from longitude {from} to {to} can take the short way across ±180, or the long way; hint: for the long way, say \"suspect\", and for the short way \"cross\""
             ));
             return Err(ReadProblem::new(raw.place, problem));
@@ -254,9 +254,12 @@ impl Publisher {
 /// Moves the place of a problem into its text, which is all that the sender of a feed gets.
 fn with_place_in_body(cause: ReadProblem, body: &InputBody) -> ReadProblem {
     let place = cause.place;
-    let problem = format!(
+    let problem = message!(
         "line {}, column {}, byte {}: {}",
-        place.line, place.column, place.offset, cause.problem
+        place.line,
+        place.column,
+        place.offset,
+        cause.problem
     );
     ReadProblem::new(body.raw.place, body.with_id(problem))
 }

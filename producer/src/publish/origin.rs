@@ -1,6 +1,6 @@
 //! Finds the feature, the id, the version and the time of an event: from its sender, or else from its body.
 
-use geoclaim_common::Timestamp;
+use geoclaim_common::{Message, Timestamp};
 use geoclaim_geometry::geojson::{GeoJsonType, MemberRanges};
 use geoclaim_sources::{EventMetadata, EventProperties, identity::IdRule, read::RawBody};
 
@@ -45,7 +45,7 @@ impl EventOrigin<'_> {
         raw: &RawBody,
         members: &MemberRanges,
         rule: &IdRule,
-    ) -> Result<String, String> {
+    ) -> Result<String, Message> {
         let Some(given) = self
             .sender_metadata
             .and_then(|metadata| metadata.feature_id.as_ref())
@@ -54,11 +54,13 @@ impl EventOrigin<'_> {
             return rule.feature_id(&raw.bytes, members, index);
         };
         if members.kind == GeoJsonType::FeatureCollection {
-            return Err("the body is a collection; hint: send each feature alone".to_owned());
+            return Err(message!(
+                "the body is a collection; hint: send each feature alone"
+            ));
         }
 
         match IdRule::Member.text(&raw.bytes, members) {
-            Some(own) if own != *given && !own.is_empty() => Err(format!(
+            Some(own) if own != *given && !own.is_empty() => Err(message!(
                 "the body has another id than {given:?}; hint: give both the same id, or leave it out of the body"
             )),
             _ => Ok(given.clone()),
@@ -71,7 +73,7 @@ impl EventOrigin<'_> {
         body: &[u8],
         members: &MemberRanges,
         settings: &PublishSettings,
-    ) -> Result<EventMetadata, String> {
+    ) -> Result<EventMetadata, Message> {
         let mut metadata = self.sender_metadata.cloned().unwrap_or_default();
         let properties = members.properties.as_ref();
         if metadata.version.is_none()
@@ -81,7 +83,7 @@ impl EventOrigin<'_> {
                 .properties
                 .version(name, body, properties, self.now)
                 .map_err(|cause| {
-                    format!("cannot use the property {name:?} as the version: {cause}")
+                    message!("cannot use the property {name:?} as the version: {cause}")
                 })?;
             metadata.version = Some(version);
         }
@@ -108,7 +110,9 @@ mod tests {
             place: SourceLocation::default(),
         };
         let (_, members) = measure(&raw.bytes, &MeasureOptions::default()).unwrap();
-        origin.feature_id(&raw, &members, &IdRule::Member)
+        origin
+            .feature_id(&raw, &members, &IdRule::Member)
+            .map_err(|why| why.to_string())
     }
 
     #[test]

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Body, ClaimCheck, Envelope, Timestamp,
+    Body, ClaimCheck, Envelope, Message, Timestamp,
     chunk_table::{self, ChunkTable},
     envelope::{Content, EnvelopeForm, InlineBody, InlineMember, cloud_event},
     limits,
@@ -144,7 +144,7 @@ fn inline_or_claim(
     origin: EventOrigin<'_>,
     settings: &PublishSettings,
 ) -> Result<PreparedRecord, ReadProblem> {
-    let to_problem = |problem: String| ReadProblem::new(raw.place, problem);
+    let to_problem = |problem: Message| ReadProblem::new(raw.place, problem);
     let feature_id = origin
         .feature_id(raw, members, &settings.id_rule)
         .map_err(to_problem)?;
@@ -244,7 +244,7 @@ pub(super) fn claim_of(envelope: &Envelope, body: &Body) -> ClaimCheck {
 }
 
 /// Drops the optional members for which a record with a claim check has no room.
-pub(super) fn fit(envelope: &mut Envelope, form: EnvelopeForm) -> Result<(), String> {
+pub(super) fn fit(envelope: &mut Envelope, form: EnvelopeForm) -> Result<(), Message> {
     let limit = limits::CLAIM_RECORD_BYTES;
     // The record is measured without the other members first, so that the cover has priority.
     let others = std::mem::take(&mut envelope.others);
@@ -254,7 +254,7 @@ pub(super) fn fit(envelope: &mut Envelope, form: EnvelopeForm) -> Result<(), Str
     }
     let bytes = record_of(envelope, form).bytes();
     if bytes >= limit {
-        return Err(format!(
+        return Err(message!(
             "the record would have {bytes} bytes, but a record with a claim check must have less \
              than {limit}; hint: use a shorter id"
         ));
@@ -418,12 +418,13 @@ mod tests {
         )
         .unwrap_err();
         assert_eq!((location.line, location.column), (2, 31));
-        assert!(problem.contains("latitude 100"));
+        assert!(problem.to_string().contains("latitude 100"));
         let without_id = raw(r#"{"type":"Point","coordinates":[1,2]}"#);
         let error = prepare(&without_id, THEN, &settings()).unwrap_err();
         assert!(
             error
                 .problem
+                .to_string()
                 .contains("the feature has no id; hint: take the id")
         );
     }
@@ -447,6 +448,7 @@ mod tests {
             prepare(&with("1.5"), THEN, &settings)
                 .unwrap_err()
                 .problem
+                .to_string()
                 .contains("no integer")
         );
     }

@@ -82,7 +82,7 @@ impl HeldReceipts {
             ProblemKind::Failed => stop.map_or(FaultKind::Unavailable, |fault| fault.kind),
             ProblemKind::NoId | ProblemKind::Invalid => FaultKind::Malformed,
         };
-        let detail = format!("cannot publish the event: {}", problem.problem);
+        let detail = message!("cannot publish the event: {}", problem.problem);
         let refusal = Err(Fault::new(kind, detail));
 
         // The event that ends the run never fills its position, so no later event is confirmed.

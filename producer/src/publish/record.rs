@@ -84,7 +84,7 @@ impl Publisher {
             return Ok(());
         }
         Err(
-            Fault::unavailable("cannot check the body in time: the store is too slow; hint: raise the publish deadline for the publisher and the sweep")
+            Fault::unavailable(message!("cannot check the body in time: the store is too slow; hint: raise the publish deadline for the publisher and the sweep"))
                 .about(Setting::PublishDeadline),
         )
     }
@@ -145,7 +145,7 @@ impl AwaitedDelivery {
                 (problem, fault, false)
             }
             Err(DeliveryFailure::Unacknowledged(fault)) => {
-                trace::fail(&self.send_span, &fault.detail);
+                trace::fail(&self.send_span, &fault.message);
                 let is_outage = is_silent && fault.kind == FaultKind::Unavailable;
                 ("the record is not acknowledged", fault, is_outage)
             }
@@ -155,7 +155,7 @@ impl AwaitedDelivery {
             &self.source,
             self.location,
             self.feature_id,
-            format!("{problem}: {}", fault.detail),
+            message!("{problem}: {fault}"),
         );
         if fault.kind == FaultKind::Configuration || is_outage {
             failure.stop = Some(fault);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use ::metrics::counter;
-use geoclaim_common::telemetry::metrics;
+use geoclaim_common::{Message, ToMessage, telemetry::metrics};
 use geoclaim_sources::read::{ReadProblem, SourceLocation, at};
 use serde::Serialize;
 
@@ -23,7 +23,7 @@ pub struct Problem {
     /// Location in the source.
     pub place: SourceLocation,
     /// Description of the problem, and what to do.
-    pub problem: String,
+    pub problem: Message,
     /// Kind of the problem.
     pub kind: ProblemKind,
 }
@@ -54,11 +54,11 @@ pub enum RowOutcome {
 
 impl Problem {
     /// Describes invalid input.
-    pub(super) fn invalid(source: &str, location: SourceLocation, problem: String) -> Self {
+    pub(super) fn invalid(source: &str, location: SourceLocation, problem: impl ToMessage) -> Self {
         Self {
             source: source.to_owned(),
             place: location,
-            problem,
+            problem: problem.to_message(),
             kind: ProblemKind::Invalid,
         }
     }
@@ -80,9 +80,15 @@ impl Problem {
     }
 }
 
+impl ToMessage for Problem {
+    fn to_message(&self) -> Message {
+        message!("{}: {}", self.at(), self.problem)
+    }
+}
+
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.at(), self.problem)
+        self.to_message().fmt(f)
     }
 }
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use geoclaim_common::{
-    Fault, Setting, Spool, chunk_table::COORDINATES_LEVEL, encoding, envelope::EnvelopeForm,
-    fault::RetrySettings, limits, retention::ProtocolTiming,
+    Fault, Message, Setting, Spool, chunk_table::COORDINATES_LEVEL, encoding,
+    envelope::EnvelopeForm, fault::RetrySettings, limits, retention::ProtocolTiming,
 };
 use geoclaim_geometry::extent::MeasureOptions;
 use geoclaim_sources::{
@@ -112,27 +112,30 @@ impl PublishSettings {
     /// [`geoclaim_common::FaultKind::Configuration`] with the invalid setting and its allowed
     /// values.
     pub fn validate(&self, max_message_bytes: Option<usize>) -> Result<(), Fault> {
-        let cannot = |why: &str, setting| {
-            Err(Fault::configuration(format!("cannot publish: {why}")).about(setting))
+        let cannot = |why: Message, setting| {
+            Err(Fault::configuration(message!("cannot publish: {why}")).about(setting))
         };
         if self.run.is_empty() {
             return cannot(
-                "the name of the run is empty; hint: choose one",
+                message!("the name of the run is empty; hint: choose one"),
                 Setting::Run,
             );
         }
         if self.concurrency == 0 {
-            return cannot("the concurrency is 0; hint: raise it", Setting::Concurrency);
+            return cannot(
+                message!("the concurrency is 0; hint: raise it"),
+                Setting::Concurrency,
+            );
         }
         if self.in_flight_bytes == 0 {
             return cannot(
-                "the memory budget is 0; hint: raise it",
+                message!("the memory budget is 0; hint: raise it"),
                 Setting::InFlightBytes,
             );
         }
         if self.body_bytes == 0 {
             return cannot(
-                "the maximum size of a body is 0; hint: raise it",
+                message!("the maximum size of a body is 0; hint: raise it"),
                 Setting::BodyBytes,
             );
         }
@@ -140,7 +143,7 @@ impl PublishSettings {
             .zstd_level
             .is_some_and(|level| level != COORDINATES_LEVEL && !encoding::LEVELS.contains(&level))
         {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot compress bodies: zstd_level must be from {} to {}; hint: change it",
                 encoding::LEVELS.start(),
                 encoding::LEVELS.end()
@@ -148,7 +151,7 @@ impl PublishSettings {
         }
 
         if self.inline_limit_bytes < limits::CLAIM_RECORD_BYTES {
-            let detail = format!(
+            let detail = message!(
                 "cannot publish with an inline limit of {}: a record with a claim check needs {}; hint: raise it",
                 self.inline_limit_bytes,
                 limits::CLAIM_RECORD_BYTES
@@ -158,7 +161,7 @@ impl PublishSettings {
 
         self.timing.validate()?;
         if self.delivery() >= self.timing.publish_deadline {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot publish: the delivery of a record can take {} s, but the publish deadline is {} s; hint: lower \
                  message.timeout.ms or raise the deadline",
                 self.delivery().as_secs(),
@@ -172,7 +175,7 @@ impl PublishSettings {
                 .saturating_add(limits::RECORD_OVERHEAD_BYTES)
                 > topic_limit
         {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot publish: the inline limit ({}) plus {} bytes of overhead exceeds the topic's \
                  max.message.bytes ({topic_limit}); hint: raise max.message.bytes, or lower the inline limit to {}",
                 self.inline_limit_bytes,
@@ -232,7 +235,9 @@ mod tests {
         settings.validate(Some(1_048_588)).unwrap();
         let fault = settings.validate(Some(262_144)).unwrap_err();
         assert!(
-            fault.detail.contains("lower the inline limit to 258048"),
+            fault
+                .to_string()
+                .contains("lower the inline limit to 258048"),
             "{fault}"
         );
         assert_eq!(fault.settings(), [Setting::InlineLimit]);

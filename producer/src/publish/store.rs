@@ -100,7 +100,7 @@ impl Publisher {
                 Ok(event)
             }
             Err(fault) => {
-                trace::fail(&event.span, &fault.detail);
+                trace::fail(&event.span, &fault.message);
                 let failure = UnpublishedEvent::not_stored(event, fault, putter).await;
                 Err(Box::new(failure))
             }

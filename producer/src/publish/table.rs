@@ -6,7 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{Body, Envelope, Fault, Timestamp, schema::Schema, values::Spelling};
+use geoclaim_common::{
+    Body, Envelope, Fault, Message, Timestamp, ToMessage, schema::Schema, values::Spelling,
+};
 use geoclaim_geometry::geojson::{BodyCrs, MemberRanges};
 use geoclaim_sources::{
     plumbing::ColumnLedger,
@@ -70,17 +72,17 @@ pub struct SourceFacts {
 
 impl SourceFacts {
     /// Returns the problem of an invalid row.
-    pub fn problem(&self, location: SourceLocation, problem: String) -> Problem {
+    pub fn problem(&self, location: SourceLocation, problem: impl ToMessage) -> Problem {
         Problem::invalid(&self.name, location, problem)
     }
 
     /// Returns the problem of the row with an index and an id.
-    pub fn problem_of_row(&self, index: u64, id: &str, problem: &str) -> Problem {
+    pub fn problem_of_row(&self, index: u64, id: &str, problem: impl ToMessage) -> Problem {
         let location = SourceLocation::in_table(index, self.has_all_rows);
         let problem = self
             .key
-            .explain(location, problem)
-            .unwrap_or_else(|| format!("id {id:.80}: {problem}"));
+            .explain(location, &problem.to_message())
+            .unwrap_or_else(|| message!("id {id:.80}: {problem}"));
         self.problem(location, problem)
     }
 }
@@ -311,7 +313,7 @@ pub fn prepare_feature(
     bytes: Bytes,
     crs: BodyCrs,
     settings: &PublishSettings,
-) -> Result<(Envelope, Option<Body>), String> {
+) -> Result<(Envelope, Option<Body>), Message> {
     // The body need not contain an id. This rule always gives one, which `id` replaces below.
     let index_settings = PublishSettings {
         id_rule: IdRule::Index,

@@ -232,7 +232,7 @@ impl Putter {
         loop {
             let fault = match self.attempt(&mut attempt).await {
                 Ok(Some(receipt)) => return Ok(receipt),
-                Ok(None) => Fault::unavailable(format!(
+                Ok(None) => Fault::unavailable(message!(
                     "the store reports that {} exists, but does not find it",
                     body.claim().key()
                 )),
@@ -243,10 +243,10 @@ impl Putter {
             failures += 1;
             let wait = pause(failures, retry);
             if started.elapsed() + wait > *deadline {
-                return Err(Fault::unavailable(format!(
+                return Err(Fault::unavailable(message!(
                     "cannot store the body within {} s: {}",
                     deadline.as_secs(),
-                    fault.detail
+                    fault.message
                 ))
                 .caused_by(&fault));
             }
@@ -317,7 +317,7 @@ impl Putter {
         }
 
         let key = attempt.body.claim().key();
-        Err(Fault::unavailable(format!(
+        Err(Fault::unavailable(message!(
             "cannot rely on {key}: it changed during {MAX_CHECKS} checks in a row"
         )))
     }

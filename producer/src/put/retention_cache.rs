@@ -90,7 +90,7 @@ impl RetentionCache {
         if publish_deadline <= self.delivery {
             let allowed = publish_deadline.as_secs();
             let delivery = self.delivery.as_secs();
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot store bodies: the delivery of a record may take {delivery} s \
                  (message.timeout.ms), but the sweep of this store needs less than {allowed} s; \
                  hint: lower message.timeout.ms, or run the sweep once with a longer publish deadline"

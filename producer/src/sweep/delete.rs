@@ -63,9 +63,9 @@ pub(super) async fn delete(
         return Ok(());
     };
     let count = failures.load(Relaxed);
-    let detail = format!(
+    let detail = message!(
         "cannot delete {count} of the bodies: {}; the next run tries again",
-        fault.detail
+        fault.message
     );
     Err(Fault::new(fault.kind, detail).caused_by(&fault))
 }

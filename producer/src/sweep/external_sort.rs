@@ -90,7 +90,7 @@ fn body_of(key: &[u8], value: &[u8]) -> Option<ListedBody> {
 }
 
 fn failed(error: io::Error) -> Fault {
-    Fault::configuration(format!("cannot sort the bodies: {error}"))
+    Fault::configuration(message!("cannot sort the bodies: {error}"))
         .caused_by(&error)
         .about(Setting::SpoolDirectory)
 }

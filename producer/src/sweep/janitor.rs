@@ -109,7 +109,7 @@ impl Janitor {
                 let files = own_staging_files(root, folder, &is_old).map_err(|error| {
                     let folder = root.join(folder);
                     let folder = folder.display();
-                    Fault::configuration(format!(
+                    Fault::configuration(message!(
                         "cannot read {folder}: {error}; hint: make it readable"
                     ))
                 })?;
@@ -161,7 +161,7 @@ impl Janitor {
         match leftover {
             Leftover::Staging(path, _) => match std::fs::remove_file(path) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(
-                    Fault::configuration(format!("cannot delete {}: {error}", path.display()))
+                    Fault::configuration(message!("cannot delete {}: {error}", path.display()))
                         .caused_by(&error),
                 ),
                 _ => Ok(()),

@@ -128,10 +128,10 @@ impl TopicLog {
                 }),
                 Err(batch) if trimmed.get(&batch.partition) > Some(&batch.last) => Ok(()),
                 // The sweep cannot know to which bodies the batch refers.
-                Err(unreadable) => Err(Fault::configuration(format!(
+                Err(unreadable) => Err(Fault::configuration(message!(
                     "{}; these records may refer to any body; hint: raise receive.message.max.bytes if the batch is too large, or wait \
                      until the topic has deleted it",
-                    unreadable.fault(&self.topic).detail
+                    unreadable.fault(&self.topic).message
                 ))),
             };
 
@@ -165,7 +165,7 @@ impl ArchiveLog {
 
     fn lines(&self) -> Result<impl Iterator<Item = Result<(i64, Vec<u8>), Fault>>, Fault> {
         let failed = |error: std::io::Error| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot read archive {}: {error}",
                 self.path.display()
             ))
@@ -193,7 +193,7 @@ impl ReferenceLog for ArchiveLog {
                 .ok()
                 .and_then(|envelope| envelope.occurred_at);
             if occurred_at.is_none() {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot read archive {}: line {number} is not an envelope with a time; hint: correct the line, or add occurred_at",
                     self.name
                 )));

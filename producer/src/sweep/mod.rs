@@ -101,7 +101,7 @@ impl Sweep {
         let mut report = self.counters.report(started.elapsed().as_secs_f64());
         if let Some(fault) = refused {
             report.refusal_settings = fault.settings();
-            report.refused = Some(fault.detail);
+            report.refused = Some(fault.message);
         }
         Ok(report)
     }
@@ -112,7 +112,7 @@ impl Sweep {
             let seconds = self.settings.lease.as_secs();
             let what = "cannot sweep: another sweep of this store is running";
             let detail =
-                format!("{what}; hint: if it was killed, its lease expires after {seconds} s");
+                message!("{what}; hint: if it was killed, its lease expires after {seconds} s");
             Fault::new(FaultKind::Fenced, detail)
         })
     }
@@ -147,8 +147,11 @@ impl Sweep {
     ) -> Result<(), Fault> {
         let clock = StoreClock::new(self.store.clone());
         let pace = RateLimit::new(self.settings.requests_per_second);
-        let stopped =
-            || Fault::unavailable("the sweep was stopped; hint: run it again to continue");
+        let stopped = || {
+            Fault::unavailable(message!(
+                "the sweep was stopped; hint: run it again to continue"
+            ))
+        };
         let patches = ListedPatches::new(&self.spool());
         let (boundary, deletable) = tokio::select! {
             planned = self.plan(erased_at, &clock, &pace, &patches) => planned?,
@@ -268,7 +271,7 @@ impl Sweep {
             ""
         };
         let missing = missing.into_iter().collect::<Vec<_>>().join(", ");
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot sweep: these topics have envelopes of the store, but the sweep does not read them: {missing}{cluster_note}; \
              hint: add them, or forget topics that were deleted"
         )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
@@ -282,7 +285,7 @@ impl Sweep {
             return Ok(());
         }
         let unread = unread.into_iter().collect::<Vec<_>>().join(", ");
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot sweep: these topics have snapshots in the store, but the sweep does not read them: {unread}; \
              hint: add them to the sweep of a connection, or forget topics that were deleted"
         )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
@@ -300,22 +303,22 @@ impl Sweep {
         let has_state = self.logs.iter().any(|log| log.state().is_some());
         match &self.lifecycle {
             Lifecycle::Never => Ok(boundary),
-            Lifecycle::After(after) if has_state => Err(Fault::configuration(format!(
+            Lifecycle::After(after) if has_state => Err(Fault::configuration(message!(
                 "cannot sweep: the bucket's lifecycle deletes bodies after {}, but a snapshot needs them for as \
                  long as their features exist; hint: remove the rule",
                 days(*after)
             ))),
             Lifecycle::After(after) if *after >= body_lifetime(boundary) => Ok(boundary),
-            Lifecycle::After(after) => Err(Fault::configuration(format!(
+            Lifecycle::After(after) => Err(Fault::configuration(message!(
                 "cannot sweep: the bucket's lifecycle deletes bodies after {}, but envelopes can refer to \
                  them for {}; hint: lengthen the lifecycle to this time or more",
                 days(*after),
                 days(body_lifetime(boundary))
             ))),
-            Lifecycle::Wrong(why) => Err(Fault::configuration(format!(
+            Lifecycle::Wrong(why) => Err(Fault::configuration(message!(
                 "cannot sweep: the bucket's lifecycle is wrong: {why}"
             ))),
-            Lifecycle::Unknown(why) => Err(Fault::configuration(format!(
+            Lifecycle::Unknown(why) => Err(Fault::configuration(message!(
                 "cannot sweep: the bucket's lifecycle is unknown ({why}); hint: say after which time it deletes bodies, or never"
             )).about(Setting::Lifecycle)),
         }

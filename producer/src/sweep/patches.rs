@@ -102,8 +102,8 @@ impl ListedPatches {
         let mut deletes = pin!(deletes);
         while let Some(deleted) = deletes.next().await {
             deleted.map_err(|fault| {
-                let cause = &fault.detail;
-                let detail = format!("cannot delete a patch: {cause}; the next run tries again");
+                let cause = &fault.message;
+                let detail = message!("cannot delete a patch: {cause}; the next run tries again");
                 Fault::new(fault.kind, detail).caused_by(&fault)
             })?;
         }
@@ -112,7 +112,7 @@ impl ListedPatches {
 }
 
 fn failed(error: io::Error) -> Fault {
-    Fault::configuration(format!("cannot sort the patches: {error}"))
+    Fault::configuration(message!("cannot sort the patches: {error}"))
         .caused_by(&error)
         .about(Setting::SpoolDirectory)
 }

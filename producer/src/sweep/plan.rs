@@ -156,7 +156,7 @@ impl<'a> Plan<'a> {
         };
 
         let unreadable = |cause: &dyn std::fmt::Display| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot read the sweep's plan {path} in the store: {cause}; hint: delete it and run the sweep again"
             ))
         };

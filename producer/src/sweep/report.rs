@@ -1,6 +1,6 @@
 //! Counters and report of a sweep.
 
-use geoclaim_common::{Fault, Setting};
+use geoclaim_common::{Fault, Message, Setting};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -58,7 +58,7 @@ pub struct SweepReport {
     /// Deletes without an answer before the deadline. The next run checks these bodies.
     pub unanswered: u64,
     /// Why the sweep ended early; `None` if it completed.
-    pub refused: Option<String>,
+    pub refused: Option<Message>,
     /// Settings whose change can remove that refusal.
     #[doc(hidden)]
     #[serde(skip)]
@@ -109,7 +109,7 @@ impl SweepCounters {
         let what = format!(
             "cannot delete {deletable} of {listed} bodies: one run may delete {max_percent} % at most"
         );
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "{what}; hint: check that the logs include every topic of this store, then raise the share"
         ))
         .about(Setting::MaxShare))

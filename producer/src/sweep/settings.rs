@@ -49,15 +49,15 @@ impl SweepSettings {
     pub fn validate(&self) -> Result<(), Fault> {
         self.timing.validate()?;
         if self.max_share_percent > 100 || self.requests_per_second == 0 || self.concurrency == 0 {
-            return Err(Fault::configuration(
-                "cannot sweep: max_share_percent must be 0 to 100, requests_per_second and concurrency 1 or more; hint: change the setting that is out of range",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot sweep: max_share_percent must be 0 to 100, requests_per_second and concurrency 1 or more; hint: change the setting that is out of range"
+            )));
         }
         // The lease must outlast every delete in flight. Two more seconds allow for clocks that
         // round to whole seconds.
         let least = self.timing.delete_deadline + Duration::from_secs(2);
         if self.lease < least {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot sweep: the lease must outlast a delete; hint: set {} s or more",
                 least.as_secs()
             )));

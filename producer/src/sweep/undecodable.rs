@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
-    Digest, Fault, Setting,
+    Digest, Fault, Message, Setting,
     store::{Store, layout::SWEEP},
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
@@ -75,7 +75,7 @@ impl UndecodableRecords {
             known.copies += 1;
         } else if self.unchecked.len() < MAX_NAMED + self.ignored_positions.len() {
             // The extra room is for values whose named record comes later.
-            let cause = fault.marked_line();
+            let cause = fault.one_line();
             self.unchecked.insert(
                 digest,
                 UncheckedValue {
@@ -116,7 +116,7 @@ impl UndecodableRecords {
         }
 
         let positions: Vec<_> = values.iter().map(|value| &*value.position).collect();
-        let detail = format!(
+        let detail = message!(
             "cannot decode {}; such a record may refer to any body; hint: check it, then let one sweep ignore {}",
             records.join("; nor "),
             positions.join(" and ")
@@ -165,7 +165,9 @@ mod tests {
             records
                 .check()
                 .unwrap_err()
-                .message()
+                .message
+                .without_settings()
+                .to_string()
                 .ends_with("ignore letters/0/2")
         );
     }
@@ -181,6 +183,12 @@ mod tests {
             );
         }
         assert_eq!(records.unchecked.len(), MAX_NAMED);
-        assert!(records.check().unwrap_err().detail.contains("nor 7 more"));
+        assert!(
+            records
+                .check()
+                .unwrap_err()
+                .to_string()
+                .contains("nor 7 more")
+        );
     }
 }

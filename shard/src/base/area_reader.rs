@@ -1,8 +1,8 @@
 //! Reads and watches a file of areas, with the reader that a crate has.
 
-use std::{convert::Infallible, fmt, path::Path, sync::Arc};
+use std::{convert::Infallible, path::Path, sync::Arc};
 
-use geoclaim_common::{Fault, FeatureFilter};
+use geoclaim_common::{Fault, FeatureFilter, ToMessage};
 use geoclaim_consumer::areas::{
     Area, AreaForms, LiveAreas,
     watch::{Reload, watch},
@@ -35,24 +35,15 @@ impl AreaReader {
         let load = move || {
             (self.read)(&path_with_layer, filter.as_ref(), true)
                 .map(AreaForms::into_set)
-                .map_err(without_file)
+                .map_err(|fault| fault.message.without_action())
         };
         watch((self.file_of)(path), load, areas, report).await
     }
 }
 
-/// Returns the cause of an error. The notice of a reload names the file itself.
-fn without_file(fault: Fault) -> String {
-    fault
-        .detail
-        .split_once(": ")
-        .map_or(&*fault.detail, |(_, cause)| cause)
-        .to_owned()
-}
-
 /// Returns the error for a file of areas.
-pub fn unreadable_areas(path: &Path, cause: &dyn fmt::Display) -> Fault {
-    Fault::configuration(format!(
+pub fn unreadable_areas(path: &Path, cause: &dyn ToMessage) -> Fault {
+    Fault::configuration(message!(
         "cannot read areas from {}: {cause}",
         path.display()
     ))

@@ -1,8 +1,8 @@
 //! Reads areas from a file of GeoJSON or WKT.
 
-use std::{convert::Infallible, fmt, path::Path, sync::Arc};
+use std::{convert::Infallible, path::Path, sync::Arc};
 
-use geoclaim_common::{Fault, FeatureFilter};
+use geoclaim_common::{Fault, FeatureFilter, ToMessage};
 use geoclaim_consumer::areas::{Area, AreaForms, AreaSet, LiveAreas, watch::Reload};
 
 use super::area_reader::{AreaReader, begins_like_wkt, unreadable_areas};
@@ -54,9 +54,9 @@ fn read_forms(
     needs_wgs84: bool,
 ) -> Result<AreaForms, Fault> {
     // Another format can cause these errors: a geodatabase is a folder, and TopoJSON is invalid GeoJSON.
-    let refusal = |cause: &dyn fmt::Display| {
+    let refusal = |cause: &dyn ToMessage| {
         let hint = "for other formats than GeoJSON and WKT in UTF-8, use the crate `geoclaim` instead of geoclaim-shard";
-        unreadable_areas(path, &format!("{cause}; hint: {hint}"))
+        unreadable_areas(path, &message!("{cause}; hint: {hint}"))
     };
 
     let text = std::fs::read(path).map_err(|error| {

@@ -77,5 +77,5 @@ impl PrometheusMetrics {
 }
 
 fn not_installed(error: impl Display) -> Fault {
-    Fault::configuration(format!("cannot install the recorder of metrics: {error}"))
+    Fault::configuration(message!("cannot install the recorder of metrics: {error}"))
 }

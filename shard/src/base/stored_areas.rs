@@ -53,8 +53,9 @@ pub fn restored_areas(areas: &[StoredArea], written: Option<&StoredWritten>) -> 
         .map(|(system, areas)| Arc::new(WrittenAreas::new(system.clone(), from_stored(areas))));
     let in_wgs84 = match &written {
         Some(written) if areas.is_empty() => Err(AreaError {
+            is_of_crs: false,
             area: "the areas".to_owned(),
-            problem: format!(
+            problem: message!(
                 "they are in {}, and the dataset is not; hint: give areas in its CRS, or in WGS 84",
                 written.system()
             ),

@@ -20,7 +20,7 @@ const SCHEMES: [&str; 4] = ["file://", "file:", "gpkg:", ""];
 /// Returns the text of a variable that must not be empty.
 pub(crate) fn text(name: &str) -> Result<Option<String>, Fault> {
     match any_text(name)? {
-        Some(text) if text.trim().is_empty() => Err(Fault::configuration(format!(
+        Some(text) if text.trim().is_empty() => Err(Fault::configuration(message!(
             "cannot use {name}: it is empty; hint: give it a value, or unset it"
         ))),
         text => Ok(text),
@@ -54,7 +54,7 @@ pub fn kafka_settings(
     if let Some(file) = file {
         // The error of a missing file would show these properties as its name.
         if file.to_string_lossy().contains('=') && !file.exists() {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot read Kafka properties: their file does not exist, and its name has \"=\"; hint: put NAME=VALUE into {KAFKA_PROPERTIES}"
             )));
         }
@@ -63,7 +63,7 @@ pub fn kafka_settings(
 
     let text = any_text(KAFKA_PROPERTIES)?.unwrap_or_default();
     let given = KafkaProperties::parse(&text).map_err(|fault| {
-        Fault::configuration(format!("cannot use {KAFKA_PROPERTIES}: {}", fault.detail))
+        Fault::configuration(message!("cannot use {KAFKA_PROPERTIES}: {}", fault.message))
     })?;
     settings.properties.extend(given);
     settings.properties.extend(overrides);
@@ -92,7 +92,7 @@ pub fn expand_home(home: Option<PathBuf>, name: &str, value: &str) -> Result<Str
             home.display(),
             &path[first.len()..]
         )),
-        _ => Err(Fault::configuration(format!(
+        _ => Err(Fault::configuration(message!(
             "cannot use {name}: geoclaim does not know what {first} stands for; hint: write the whole path"
         ))),
     }
@@ -102,7 +102,7 @@ fn any_text(name: &str) -> Result<Option<String>, Fault> {
     match env::var(name) {
         Ok(text) => Ok(Some(text)),
         Err(VarError::NotPresent) => Ok(None),
-        Err(VarError::NotUnicode(_)) => Err(Fault::configuration(format!(
+        Err(VarError::NotUnicode(_)) => Err(Fault::configuration(message!(
             "cannot use {name}: it is not UTF-8; hint: set it in that encoding"
         ))),
     }

@@ -277,7 +277,7 @@ impl<'w, T: Send + 'static> OrderedWork<'w, T> {
                     .task
                     .await
                     .map(Some)
-                    .map_err(|error| Fault::unavailable(format!("cannot read the state: {error}")))
+                    .map_err(|error| Fault::unavailable(message!("cannot read the state: {error}")))
             })
         } else {
             Ok(None)

@@ -75,7 +75,7 @@ impl GroupCheckpoint {
         } else {
             return Ok(());
         };
-        let detail = format!(
+        let detail = message!(
             "cannot follow the changes with group {group}: {cause}; hint: name a new group, which gets all features anew"
         );
         Err(Fault::configuration(detail).about(Setting::Group))

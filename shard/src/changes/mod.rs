@@ -101,7 +101,7 @@ impl ChangeBatch {
                 .into_iter()
                 .map(|feature| feature.id)
                 .collect();
-            let detail = format!(
+            let detail = message!(
                 "cannot commit the batch: its job has ended or begun anew without it; if the group has another member, this one can have overwritten its changes of {}; hint: in that case, {RESYNCING}",
                 named_features(&features),
             );

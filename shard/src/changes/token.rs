@@ -37,7 +37,7 @@ fn parse_token(token: &str) -> Option<(i32, i64, i64, &str)> {
 /// Checks that the topic has the record of a token, unless it has deleted that.
 pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(), Fault> {
     let (partition, offset, event, topic_id) = parse_token(token).ok_or_else(|| {
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "cannot follow the changes after {token:?}: that is no token; hint: pass the token of a batch unchanged"
         ))
     })?;
@@ -60,7 +60,7 @@ pub(crate) async fn check_token(token: &str, state: &CurrentState) -> Result<(),
         "the topic was recreated"
     };
 
-    let detail = format!(
+    let detail = message!(
         "cannot follow the changes after the token: {cause}, so the features that you have may be wrong; hint: begin anew without them, with a new group and no token"
     );
     Err(Fault::configuration(detail).about(Setting::Group))

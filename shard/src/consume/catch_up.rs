@@ -61,7 +61,9 @@ async fn poll(
 ) -> Result<CatchUpFinding, Fault> {
     let bookmarks = start.bookmarks.as_deref();
     if bookmarks.is_none() && order.is_none() {
-        let detail = "cannot wait for the copy: its sink keeps no position; hint: use gpkg:FILE, postgres://… or an ordered job";
+        let detail = message!(
+            "cannot wait for the copy: its sink keeps no position; hint: use gpkg:FILE, postgres://… or an ordered job"
+        );
         let fault = Fault::configuration(detail).about(Setting::Sink);
         return Ok(CatchUpFinding::Answer(Err(fault)));
     }
@@ -109,7 +111,7 @@ async fn poll(
     Ok(CatchUpFinding::Answer(match parts.status.now().gap {
         Some(gap) => Err(Fault::new(
             FaultKind::Missing,
-            format!("cannot complete the copy: {gap}"),
+            message!("cannot complete the copy: {gap}"),
         )),
         None => Ok(()),
     }))

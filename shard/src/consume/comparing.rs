@@ -146,7 +146,7 @@ impl<'a> LiveComparisons<'a> {
                     return comparison.kind;
                 }
                 Some(Ok(comparison)) => self.note(comparison),
-                Some(Err(error)) => self.note_failure(&Fault::unavailable(format!(
+                Some(Err(error)) => self.note_failure(&Fault::unavailable(message!(
                     "cannot compare the copy: its task failed: {error}"
                 ))),
                 None => pending().await,

@@ -69,7 +69,7 @@ impl RemovalGuard for FilterGuard {
             .map_err(|fault| match fault.kind {
                 geoclaim_common::FaultKind::Unavailable => fault,
                 // This kind stops the job. Another one would make dead letters of the records.
-                _ => Fault::configuration(&fault.detail).caused_by(&fault),
+                _ => Fault::configuration(&fault.message).caused_by(&fault),
             })?;
 
         // The release needs no further check, unless the filter was replaced meanwhile.

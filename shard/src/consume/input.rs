@@ -160,7 +160,9 @@ impl ConsumerInput {
         source: SourceSettings,
     ) -> Result<Self, Fault> {
         let ledger_check = if job.settings.ledger_retention.is_some() {
-            let detail = "cannot delete events from the ledger with a local directory: the topic keeps all events, so the ledger must, too; hint: set no retention";
+            let detail = message!(
+                "cannot delete events from the ledger with a local directory: the topic keeps all events, so the ledger must, too; hint: set no retention"
+            );
             Err(Fault::configuration(detail).about(crate::Setting::LedgerRetention))
         } else {
             Ok(())

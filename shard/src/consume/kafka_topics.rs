@@ -123,7 +123,7 @@ impl KafkaTopics {
         let needed = Duration::from_secs(needed.as_secs().next_multiple_of(unit));
         let retention = short_duration(retention);
         let needed = short_duration(needed);
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot delete events from the ledger after {retention}: {topic} or {letters} can deliver them again for {needed}, \
              and they would be applied twice; hint: keep them for {needed} or more, or set no retention"
         )).about(Setting::LedgerRetention))

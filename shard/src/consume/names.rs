@@ -37,7 +37,9 @@ impl ConsumeJob {
             return Ok(());
         }
 
-        let detail = "cannot consume into this sink: it has no group, and sinks that share one take each other's events; hint: give it a group of its own (the name geoclaim continues a job that has run without one), or only read the state and what follows, and keep no position";
+        let detail = message!(
+            "cannot consume into this sink: it has no group, and sinks that share one take each other's events; hint: give it a group of its own (the name geoclaim continues a job that has run without one), or only read the state and what follows, and keep no position"
+        );
         Err(Fault::configuration(detail)
             .about(Setting::Group)
             .about(Setting::WithoutGroup))

@@ -1,6 +1,6 @@
 //! Makes the job of one table from that of a template.
 
-use geoclaim_common::{Fault, Setting, stream::ReplayFrom};
+use geoclaim_common::{Fault, Message, Setting, stream::ReplayFrom};
 use geoclaim_consumer::resolve::BodyBudgets;
 
 use super::{ConsumeJob, GivenSink, TableAssignment};
@@ -34,15 +34,17 @@ impl ConsumeJob {
         {
             return Ok(());
         }
-        let detail = "cannot choose tables, or use {table} in a name: the topic is no template; hint: put {table} into the topic, or name one table everywhere";
+        let detail = message!(
+            "cannot choose tables, or use {{table}} in a name: the topic is no template; hint: put {{table}} into the topic, or name one table everywhere"
+        );
         Err(Fault::configuration(detail).about(Setting::Topic))
     }
 
     /// Refuses what cannot serve several tables.
     pub(super) fn check_template(&self) -> Result<(), Fault> {
-        let refuse = |cause: &str, setting: Setting| {
+        let refuse = |cause: Message, setting: Setting| {
             let topic = self.connection.topic_name();
-            let detail = format!("cannot consume the topics {topic}: {cause}");
+            let detail = message!("cannot consume the topics {topic}: {cause}");
             Err(Fault::configuration(detail).about(setting))
         };
 
@@ -50,12 +52,16 @@ impl ConsumeJob {
             (_, Some(SinkUrl::GeoPackage(url) | SinkUrl::Postgis(url)))
                 if url.contains(TABLE_PLACEHOLDER) =>
             {
-                let cause = "the tables share one GeoPackage or database; hint: name it without {table}, and each table gets a layer";
+                let cause = message!(
+                    "the tables share one GeoPackage or database; hint: name it without {{table}}, and each table gets a layer"
+                );
                 return refuse(cause, Setting::Sink);
             }
             (_, Some(SinkUrl::Topic(_) | SinkUrl::Objects(_)))
             | (GivenSink::Own(_) | GivenSink::Batches(..), _) => {
-                let cause = "a router or this sink serves one topic; hint: run a job for each table, with its name in place of {table} and a sink of its own; hint: a GeoPackage, PostGIS, http://…, stdout: and a handler take all tables";
+                let cause = message!(
+                    "a router or this sink serves one topic; hint: run a job for each table, with its name in place of {{table}} and a sink of its own; hint: a GeoPackage, PostGIS, http://…, stdout: and a handler take all tables"
+                );
                 return refuse(cause, Setting::Topic);
             }
             _ => {}
@@ -67,23 +73,25 @@ impl ConsumeJob {
             .flatten()
             .find(|name| !is_table_name(name))
         {
-            let cause = format!(
+            let cause = message!(
                 "{name:?} cannot stand for {{table}}; hint: give the name that the table has in its topic"
             );
-            return refuse(&cause, Setting::Tables);
+            return refuse(cause, Setting::Tables);
         }
         let is_one_table = self.tables.as_ref().is_some_and(|tables| tables.len() == 1);
         if let Some(layer) = &self.options.layer
             && !layer.contains(TABLE_PLACEHOLDER)
             && !is_one_table
         {
-            let cause = format!(
+            let cause = message!(
                 "all tables would fill the layer {layer}; hint: put {{table}} into its name, or name no layer"
             );
-            return refuse(&cause, Setting::Layer);
+            return refuse(cause, Setting::Layer);
         }
         if let Some(ReplayFrom::Offsets(_)) = self.replay {
-            let cause = "offsets belong to one topic; hint: name that topic, or replay from a time";
+            let cause = message!(
+                "offsets belong to one topic; hint: name that topic, or replay from a time"
+            );
             return refuse(cause, Setting::Topic);
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, Setting, ToMessage,
     clock::new_run,
     retention::{add_topic, listed_name},
     store::Store,
@@ -38,7 +38,7 @@ use crate::{
 /// consumer group learns which features the replay has added.
 const REPLAY_LINGER: Duration = Duration::from_secs(2);
 
-fn refuse(detail: &str, setting: Setting) -> Result<(), Fault> {
+fn refuse(detail: impl ToMessage, setting: Setting) -> Result<(), Fault> {
     Err(Fault::configuration(detail).about(setting))
 }
 
@@ -225,30 +225,34 @@ impl ConsumeJob {
 
         let letters = self.connection.dead_letter_topic_name();
         if letters == self.connection.topic_name() {
-            let detail = "cannot write dead letters to the topic of the envelopes; hint: name another topic for them";
+            let detail = message!(
+                "cannot write dead letters to the topic of the envelopes; hint: name another topic for them"
+            );
             return refuse(detail, Setting::DeadLetterTopic);
         }
 
         let is_batches = matches!(self.sink, GivenSink::Batches(..));
         if is_batches && self.selection.is_some() {
-            let detail = "cannot follow changes with a selection that can change: their group is bound to its areas; hint: name a new group for other areas, or consume into a GeoPackage or PostGIS";
+            let detail = message!(
+                "cannot follow changes with a selection that can change: their group is bound to its areas; hint: name a new group for other areas, or consume into a GeoPackage or PostGIS"
+            );
             return refuse(detail, Setting::Group);
         }
         if is_batches && self.order != crate::ConsumeOrder::Partition {
-            return Err(Fault::configuration(
-                "cannot follow changes in the order by feature: the token of a batch must stand for all earlier batches; hint: keep the order of the partition, or use a handler",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot follow changes in the order by feature: the token of a batch must stand for all earlier batches; hint: keep the order of the partition, or use a handler"
+            )));
         }
         if self.areas_file.is_some() && self.selection.is_some() {
-            return Err(Fault::configuration(
-                "cannot follow both a file of areas and a selection handle: each would overrule the other; hint: use one of them",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot follow both a file of areas and a selection handle: each would overrule the other; hint: use one of them"
+            )));
         }
 
         let calls = self.concurrent_calls;
         let is_handler = matches!(self.sink, GivenSink::Handler(..));
         if !(1..=MAX_CALLS).contains(&calls) || (calls > 1 && !is_handler) {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot allow {calls} concurrent calls: only the closure of `consume_with` and a sink http://… take them, from 1 to {MAX_CALLS}; hint: change or remove `concurrent_calls`"
             )));
         }
@@ -261,7 +265,9 @@ impl ConsumeJob {
             _ => false,
         };
         if self.options.keeps_crs && !writes_geojson {
-            let detail = "cannot keep the CRS of the source: only stdout:, http://… and a topic of features can; hint: leave the setting out, or use a dataset";
+            let detail = message!(
+                "cannot keep the CRS of the source: only stdout:, http://… and a topic of features can; hint: leave the setting out, or use a dataset"
+            );
             return refuse(detail, Setting::ToCrs);
         }
 
@@ -273,8 +279,9 @@ impl ConsumeJob {
             }
         }
         if self.options.layer.is_some() {
-            let detail =
-                "cannot choose a layer: this sink has none; hint: use gpkg:FILE or postgres://…";
+            let detail = message!(
+                "cannot choose a layer: this sink has none; hint: use gpkg:FILE or postgres://…"
+            );
             return refuse(detail, Setting::Layer);
         }
 
@@ -282,12 +289,12 @@ impl ConsumeJob {
             return Ok(());
         };
         let needs_state =
-            "it needs a sink that stores features; hint: use gpkg:FILE or postgres://…";
+            message!("it needs a sink that stores features; hint: use gpkg:FILE or postgres://…");
         if let SinkUrl::Topic(topic) = url
             && *topic == letters
         {
             refuse(
-                &format!(
+                message!(
                     "cannot use the sink kafka:{topic}: dead letters go to this topic; hint: name another one"
                 ),
                 Setting::Sink,
@@ -296,7 +303,9 @@ impl ConsumeJob {
             && normalized(url) == normalized(self.connection.store_url())
         {
             refuse(
-                "cannot use the sink: it is the store of the bodies; hint: name another prefix or directory",
+                message!(
+                    "cannot use the sink: it is the store of the bodies; hint: name another prefix or directory"
+                ),
                 Setting::Sink,
             )
         } else if self.settings.ledger_retention.is_some() {
@@ -318,7 +327,7 @@ impl ConsumeJob {
     fn check_sink_settings(&self) -> Result<(), Fault> {
         let url = self.url();
         let refuse_setting = |name: &str, owner: &str| {
-            let detail = format!(
+            let detail = message!(
                 "cannot use `{name}`: only {owner} takes it; hint: leave it out, or change the sink"
             );
             refuse(&detail, Setting::Sink)

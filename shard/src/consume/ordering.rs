@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Message};
 
 use super::{ConsumeJob, GivenSink, kind::JobKind, parts::JobParts};
 use crate::{
@@ -40,15 +40,17 @@ impl ConsumeJob {
         ) && self.is_ordered != Some(false)
             && self.areas.selected_digests().count() == self.areas.digests().len();
         let cause = if self.replay.is_some() {
-            "a replay reads the log; hint: choose one of the two"
+            message!("a replay reads the log; hint: choose one of the two")
         } else if is_copy && self.uncommitted.is_some() {
-            "a copy outlasts its job, so it needs a group; hint: give it one"
+            message!("a copy outlasts its job, so it needs a group; hint: give it one")
         } else if !is_copy && !can_order {
-            "this sink takes the events of the log; hint: use a GeoPackage, PostGIS, stdout:, http://… or an ordered handler with all its areas"
+            message!(
+                "this sink takes the events of the log; hint: use a GeoPackage, PostGIS, stdout:, http://… or an ordered handler with all its areas"
+            )
         } else {
             return Ok(());
         };
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot start from the state: {cause}"
         )))
     }
@@ -74,30 +76,34 @@ impl ConsumeJob {
         state: &CurrentState,
         group: &str,
     ) -> Option<Arc<CheckpointStore>> {
-        let warn = |cause: &str| {
+        let warn = |cause: Message| {
             let cause = cause.to_owned();
-            context.notices.give(Notice::WeakOrdering { cause });
+            context.notices.give(Notice::WeakOrdering {
+                cause: cause.sentence(),
+            });
         };
         if context.calls.is_some() && self.replay.is_some() && self.is_ordered.is_none() {
-            warn(
-                "a replay also passes on late and repeated events; hint: to fill a table, call `without_group()` instead, or choose with `ordered`",
-            );
+            warn(message!(
+                "a replay also passes on late and repeated events; hint: to fill a table, call `without_group()` instead, or choose with `ordered`"
+            ));
         }
 
         if !self.is_ordered.unwrap_or(self.replay.is_none()) {
             return None;
         }
         if self.areas.selected_digests().count() < self.areas.digests().len() {
-            warn("the job reads only some of its areas; hint: select all of them");
+            warn(message!(
+                "the job reads only some of its areas; hint: select all of them"
+            ));
             return None;
         }
 
         // The first publisher gives such a topic its state.
         let is_new = state.span.is_kept_forever && state.is_empty();
         if !(state.is_kept() || is_new) || CurrentState::has_lifecycle(&self.connection).await {
-            warn(
-                "the topic keeps no state; hint: write a snapshot (geoclaim snapshot), in a bucket without a lifecycle rule",
-            );
+            warn(message!(
+                "the topic keeps no state; hint: write a snapshot (geoclaim snapshot), in a bucket without a lifecycle rule"
+            ));
             // The log must then stand in for a snapshot, which is too slow to be the default for lines.
             if self.is_ordered.is_none() && self.writes_lines() {
                 return None;

@@ -43,7 +43,9 @@ impl CatchUpQuestions {
             Ok(counts) if counts.answered >= number => counts.fault.clone().map_or(Ok(()), Err),
             _ => Err(Fault::new(
                 FaultKind::Fenced,
-                "cannot wait for the copy: its job has ended; hint: see the result of the job",
+                message!(
+                    "cannot wait for the copy: its job has ended; hint: see the result of the job"
+                ),
             )),
         }
     }

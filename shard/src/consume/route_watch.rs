@@ -223,7 +223,7 @@ impl RouteWatch {
         let looking = self.poll_with_retries(state, &areas);
         if is_regional {
             tokio::time::timeout(CLOSING_TIME, looking).await.map_err(|_| {
-                Fault::unavailable(format!(
+                Fault::unavailable(message!(
                     "cannot check that the router of topic {} still has the areas: the store does not answer; hint: run the job again when it does",
                     connection.topic_name()
                 ))

@@ -87,15 +87,15 @@ impl ConsumeJob {
             (!self.emits_envelopes(), "emit features"),
         ];
         if let Some((_, action)) = needs_bodies.iter().find(|(is_requested, _)| *is_requested) {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot {action} in a router: it copies envelopes unchanged, and fetches no body; hint: leave that to the regional consumers"
             )));
         }
 
         if self.replay.is_some() || areas.selected_digests().count() < areas.digests().len() {
-            return Err(Fault::configuration(
-                "cannot replay a topic in a router: the regional topics would get old changes after new ones; hint: run it without a replay, because it fills a new or changed area by itself",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot replay a topic in a router: the regional topics would get old changes after new ones; hint: run it without a replay, because it fills a new or changed area by itself"
+            )));
         }
 
         areas.check_wgs84()?;
@@ -379,7 +379,9 @@ impl OpenRouter {
     async fn refuse_questions(&self) -> Infallible {
         let questions = &self.status.copy.questions;
         loop {
-            let detail = "cannot wait for a router: it keeps no copy; hint: ask a regional consumer, or for the unread records";
+            let detail = message!(
+                "cannot wait for a router: it keeps no copy; hint: ask a regional consumer, or for the unread records"
+            );
             let refusal = Fault::configuration(detail).about(Setting::Sink);
             questions.answer(questions.next().await, Err(refusal));
         }

@@ -291,7 +291,7 @@ impl SinkJob {
             *losses += 1;
         }
         if *losses > MAX_LOSSES {
-            let detail = format!(
+            let detail = message!(
                 "cannot keep the position in the sink: another consumer with the name {} changes it; hint: give all members of one copy the same areas, and give each regional copy its own group and name",
                 self.parts.status.name
             );

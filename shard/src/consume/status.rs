@@ -12,7 +12,7 @@ use std::{
 };
 
 use geoclaim_common::{
-    Fault, FaultKind,
+    Fault, FaultKind, ToMessage,
     clock::Stopwatch,
     stream::GroupProgress,
     telemetry::{JobGauges, metrics::COPY_INCOMPLETE},
@@ -80,22 +80,23 @@ impl Consumed {
         }
 
         let why = if let Some(gap) = self.gap {
-            gap.to_string()
+            gap.to_message()
         } else if !self.interrupted {
-            format!(
+            message!(
                 "the job has dead-lettered {} of its events, and the sink has refused {}; hint: see the log for the reasons",
-                self.report.dead_lettered, self.report.rejected
+                self.report.dead_lettered,
+                self.report.rejected
             )
         } else if let Some(retry) = self
             .notices
             .iter()
             .find(|notice| matches!(notice, Notice::StoppedInRetry { .. }))
         {
-            retry.to_string()
+            retry.to_string().into()
         } else {
-            "the job was stopped before the end of the topic; hint: run it again".to_owned()
+            message!("the job was stopped before the end of the topic; hint: run it again")
         };
-        let detail = format!("cannot complete the copy: {why}");
+        let detail = message!("cannot complete the copy: {why}");
         Err(Fault::new(FaultKind::Missing, detail))
     }
 }

@@ -84,7 +84,7 @@ impl TableJobs {
         let listed = job.tables.clone().unwrap_or_else(|| stored.clone());
         let began_with_tables = !listed.is_disjoint(&stored);
         if listed.is_empty() && job.has_end() {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot consume the topics {template}: the store lists none of them; hint: check the template and the store; hint: a topic is listed once it has a writer: a follower, a listener, or a whole input that deletes missing features"
             )).about(Setting::Topic));
         }
@@ -311,7 +311,7 @@ impl TableJob for ConsumedTable<'_> {
         if jobs.job.is_copy()
             && let Some(twin) = jobs.listed.lock().iter().find(is_twin)
         {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot copy the tables {table} and {twin}: their layers would differ only in case; hint: choose the tables, or sweep and forget one of the two topics"
             )).about(Setting::Tables));
         }
@@ -347,7 +347,7 @@ impl TableJob for ConsumedTable<'_> {
         self.was_short = is_short;
 
         let mut fault = cause.clone();
-        fault.detail = format!("cannot consume {}: {cause}", jobs.status.topic_of(table));
+        fault.message = message!("cannot consume {}: {cause}", jobs.status.topic_of(table));
         let failures = jobs.status_of(table).fail(&fault);
         if jobs.is_hopeless(table).await {
             jobs.control.stop();

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, message::unmarked, telemetry};
+use geoclaim_common::{Fault, FaultKind, Message, Setting, ToMessage, clock::Stopwatch, telemetry};
 
 use super::{ConsumeJob, verify_tables::verify_tables};
 #[cfg(feature = "kafka")]
@@ -87,7 +87,7 @@ impl VerifyJob {
             Some(SinkUrl::GeoPackage(file))
                 if !self.repairs && !std::path::Path::new(file).exists() =>
             {
-                let detail = format!(
+                let detail = message!(
                     "cannot verify {file}: it does not exist; hint: check its name, or consume into it"
                 );
                 return Err(Fault::new(FaultKind::Missing, detail));
@@ -111,7 +111,7 @@ impl VerifyJob {
             let layer_flaw = context.second_owner_problem(&name, &span.id).await?;
             if self.repairs {
                 if let Some(problem) = &layer_flaw {
-                    let detail = format!("cannot repair the copy: {problem}");
+                    let detail = message!("cannot repair the copy: {problem}");
                     return Err(Fault::configuration(detail));
                 }
                 context.check_repair(&name, &span.id).await?;
@@ -123,7 +123,7 @@ impl VerifyJob {
                 .ok_or_else(no_replica)?;
             Ok::<_, Fault>(Verified {
                 other_owners: open.others,
-                layer_flaw: layer_flaw.as_deref().map(unmarked),
+                layer_flaw: layer_flaw.as_ref().map(Message::sentence),
                 ..verify(&context, &open.copy, self.repairs).await?
             })
         }
@@ -285,7 +285,7 @@ async fn check_route(context: &CopyContext, state: &CurrentState) -> Result<(), 
     route.check("read", &context.selection.areas).await?;
     if let Some(cause) = route.retirement() {
         let detail =
-            format!("cannot verify the copy: {cause}; hint: give the router that area again");
+            message!("cannot verify the copy: {cause}; hint: give the router that area again");
         return Err(Fault::new(FaultKind::Missing, detail));
     }
     route.check_resynced(&context.selection.areas).await?;
@@ -294,7 +294,7 @@ async fn check_route(context: &CopyContext, state: &CurrentState) -> Result<(), 
 
 fn no_replica() -> Fault {
     Fault::configuration(
-        "cannot verify the sink: it does not keep features; hint: for a service, give its table instead (geoclaim verify --rows); hint: otherwise, use gpkg:FILE or postgres://…",
+        message!("cannot verify the sink: it does not keep features; hint: for a service, give its table instead (geoclaim verify --rows); hint: otherwise, use gpkg:FILE or postgres://…"),
     )
     .about(Setting::Sink)
 }
@@ -302,16 +302,19 @@ fn no_replica() -> Fault {
 /// Returns the fault for a state that a copy cannot be compared with.
 pub(super) fn incomplete_state(state: CurrentState) -> Fault {
     let why = if state.is_kept() {
-        CopyGap::IncompleteState.to_string()
+        CopyGap::IncompleteState.to_message()
     } else {
-        format!(
+        message!(
             "the topic has deleted events, and keeps no state; hint: write a snapshot (geoclaim snapshot), then {COMPLETING}"
         )
     };
 
-    state
-        .damage
-        .unwrap_or_else(|| Fault::new(FaultKind::Missing, format!("cannot verify the copy: {why}")))
+    state.damage.unwrap_or_else(|| {
+        Fault::new(
+            FaultKind::Missing,
+            message!("cannot verify the copy: {why}"),
+        )
+    })
 }
 
 impl IntoFuture for VerifyJob {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use geoclaim_common::{
-    Fault,
+    Fault, Message,
     clock::Stopwatch,
     kafka::{GroupState, group_state},
 };
@@ -33,7 +33,7 @@ pub(super) async fn explain(status: &ConsumeStatus) {
             let left = kafka.session_timeout().saturating_sub(waiting.elapsed());
             status.notices.give(Notice::WaitingForGroup {
                 group: status.group.clone(),
-                cause: cause(state, left),
+                cause: cause(state, left).as_ref().map(Message::sentence),
             });
             next = waiting.elapsed() + BETWEEN;
         }
@@ -50,15 +50,15 @@ pub(super) async fn explain(status: &ConsumeStatus) {
 }
 
 /// Returns why a group waits. `left` is the rest of the session timeout.
-fn cause(state: Result<Option<GroupState>, Fault>, left: Duration) -> Option<String> {
+fn cause(state: Result<Option<GroupState>, Fault>, left: Duration) -> Option<Message> {
     match state {
-        Err(fault) => Some(fault.detail),
-        Ok(Some(state)) if state.is_rebalancing && !left.is_zero() => Some(format!(
+        Err(fault) => Some(fault.message),
+        Ok(Some(state)) if state.is_rebalancing && !left.is_zero() => Some(message!(
             "if a member was killed, it times out in {} s or less",
             left.as_secs() + 1
         )),
         Ok(Some(GroupState { members, .. })) if members > 1 => {
-            Some(format!("its {members} members must join again"))
+            Some(message!("its {members} members must join again"))
         }
         Ok(_) => None,
     }
@@ -77,6 +77,7 @@ mod tests {
             };
             let cause = cause(Ok(Some(state)), left);
             let group = "eu".to_owned();
+            let cause = cause.as_ref().map(Message::sentence);
             Notice::WaitingForGroup { group, cause }.to_string()
         };
         assert_eq!(

@@ -99,9 +99,9 @@ impl CopyContext {
         match self.compare(&current, copy, lease, kind).await {
             // An erase does not leave a replaced snapshot for a day.
             Err(fault) if fault.kind == FaultKind::Corrupt && current.is_deleted().await? => {
-                Err(Fault::unavailable(
-                    "cannot compare the copy: its snapshot was replaced and deleted meanwhile; hint: try again",
-                ))
+                Err(Fault::unavailable(message!(
+                    "cannot compare the copy: its snapshot was replaced and deleted meanwhile; hint: try again"
+                )))
             }
             Err(fault) if fault.kind == FaultKind::Corrupt && is_precaution => {
                 let cause = fault.one_line();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Message};
 use geoclaim_consumer::sink::{Bookkeeping, CopyPhase, DEFAULT_LAYER, OwnerKey, StoredOwner};
 
 use super::{
@@ -147,7 +147,7 @@ impl CopyContext {
             return Ok(());
         };
         let name = &twin.key().consumer;
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot consume as {consumer:?}: the layer has this topic and these areas as {name:?}, so each row would be doubled; hint: to continue that copy, give{} or{}; for a second copy, choose another layer",
             option("group", name),
             option("consumer", name)
@@ -166,9 +166,9 @@ impl CopyContext {
         if owners.is_empty() || owners.iter().any(|owner| owner.has_areas(digest)) {
             return Ok(());
         }
-        Err(Fault::configuration(
-            "cannot repair the copy: it was filled with other areas, another filter or other clipping; hint: give the --aoi, --where and --clip of its consumer; to change them, run consume with the new ones",
-        ))
+        Err(Fault::configuration(message!(
+            "cannot repair the copy: it was filled with other areas, another filter or other clipping; hint: give the --aoi, --where and --clip of its consumer; to change them, run consume with the new ones"
+        )))
     }
 
     /// Says which names to use instead, if the rows of a consumer would be a second set beside those
@@ -177,7 +177,7 @@ impl CopyContext {
         &self,
         consumer: &str,
         topic_id: &str,
-    ) -> Result<Option<String>, Fault> {
+    ) -> Result<Option<Message>, Fault> {
         if !self.has_rows_for_each_name() {
             return Ok(None);
         }
@@ -202,7 +202,7 @@ impl CopyContext {
         } else {
             &groups
         };
-        Ok(Some(format!(
+        Ok(Some(message!(
             "the owners of the topic {} in the layer are {:?}, and not {consumer:?}; hint: give{hint}",
             self.connection.topic_name(),
             Vec::from_iter(names)
@@ -214,7 +214,7 @@ impl CopyContext {
     async fn owner_across_router_problem(
         &self,
         owners: &[KnownOwner],
-    ) -> Result<Option<String>, Fault> {
+    ) -> Result<Option<Message>, Fault> {
         let own_topic = self.connection.topic_name();
         let topics: BTreeSet<_> = owners.iter().filter_map(KnownOwner::topic).collect();
         for topic in topics {
@@ -222,7 +222,7 @@ impl CopyContext {
             for (region, source) in [(topic, own_topic), (own_topic, topic)] {
                 let route = crate::state::route::RouteRecord::read(&store, region).await?;
                 if route.is_some_and(|route| route.source == source) {
-                    return Ok(Some(format!(
+                    return Ok(Some(message!(
                         "the layer has the features of {own_topic} from the topic {topic}; hint: give the --topic and the --group of its consumer"
                     )));
                 }

@@ -64,9 +64,9 @@ fn is_number(id: &str, member: Option<&[u8]>) -> bool {
 /// Returns the fault of a feature that cannot be transformed, or whose temporary file cannot be written.
 pub(crate) fn conversion_fault(id: &str, error: &io::Error) -> Fault {
     if error.kind() == io::ErrorKind::InvalidData {
-        return Fault::malformed(format!("cannot transform the feature {id:?}: {error}"));
+        return Fault::malformed(message!("cannot transform the feature {id:?}: {error}"));
     }
-    Fault::configuration(format!("cannot keep a large feature in a file: {error}"))
+    Fault::configuration(message!("cannot keep a large feature in a file: {error}"))
         .caused_by(error)
         .about(crate::Setting::SpoolDirectory)
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, envelope::check_id, limits};
+use geoclaim_common::{Fault, ToMessage, envelope::check_id, limits};
 use geojson::{GeometryValue, Position};
 use serde::Serialize;
 use serde_json::{Value, value::RawValue};
@@ -66,7 +66,9 @@ impl NewFeature {
         let not_an_object = |cause: &dyn fmt::Display| {
             cannot(
                 &name,
-                format!("its properties are no JSON object: {cause}; hint: pass a struct or a map"),
+                message!(
+                    "its properties are no JSON object: {cause}; hint: pass a struct or a map"
+                ),
             )
         };
         let properties = &*properties.map_err(|error| not_an_object(&error))?;
@@ -96,13 +98,13 @@ impl NewFeature {
             let position = position.as_slice();
             return Err(cannot(
                 name,
-                format!(
+                message!(
                     "its position {position:?} is not finite; hint: correct it, or leave out the geometry"
                 ),
             ));
         }
 
-        let mut text = serde_json::to_vec(body).map_err(|error| cannot(name, error))?;
+        let mut text = serde_json::to_vec(body).map_err(|error| cannot(name, error.to_string()))?;
         // A source has one feature in each line. Raw JSON can have line breaks, but not within its strings.
         let line_breaks: Vec<_> = memchr::memchr2_iter(b'\n', b'\r', &text).collect();
         for index in line_breaks {
@@ -150,17 +152,19 @@ pub fn id_of(id: impl Serialize) -> Result<(String, Value), Fault> {
         Value::String(text) => text.clone(),
         Value::Number(number) if !number.is_f64() => number.to_string(),
         _ => {
-            let detail = "cannot use the id of a feature: it is no text and no integer of 64 bits; hint: convert it to a text";
+            let detail = message!(
+                "cannot use the id of a feature: it is no text and no integer of 64 bits; hint: convert it to a text"
+            );
             return Err(Fault::malformed(detail));
         }
     };
     check_id("the id of a feature", &text, limits::FEATURE_ID_BYTES)
-        .map_err(|fault| Fault::malformed(fault.detail))?;
+        .map_err(|fault| Fault::malformed(fault.message))?;
     Ok((text, id))
 }
 
-fn cannot(id: &str, cause: impl fmt::Display) -> Fault {
-    Fault::malformed(format!("cannot make the feature {id:?}: {cause}"))
+fn cannot(id: &str, cause: impl ToMessage) -> Fault {
+    Fault::malformed(message!("cannot make the feature {id:?}: {cause}"))
 }
 
 fn is_invalid(position: &&Position) -> bool {

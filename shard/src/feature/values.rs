@@ -1,9 +1,7 @@
 //! The values of a received feature.
 
-use std::fmt::Display;
-
 use geo_types::Geometry;
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, ToMessage};
 use serde::Deserialize;
 
 use super::wkb::geometry_of;
@@ -33,14 +31,15 @@ impl RegionFeature {
         let text = self.properties.as_deref().unwrap_or("null");
         let properties = match serde_json::from_str(text) {
             Err(_) if self.change != FeatureChange::Upsert => {
-                let cause = "it has left or was deleted; hint: look at its `change` first";
+                let cause =
+                    message!("it has left or was deleted; hint: look at its `change` first");
                 return Err(self.cannot("properties", cause));
             }
             // A map, or a struct with only optional fields, also fits a feature without properties.
             Err(_) if text == "null" => serde_json::from_str("{}"),
             properties => properties,
         };
-        properties.map_err(|error| self.cannot("properties", error))
+        properties.map_err(|error| self.cannot("properties", error.to_string()))
     }
 
     /// Returns what [`write_geojson`](Self::write_geojson) writes, with its heights.
@@ -51,12 +50,12 @@ impl RegionFeature {
         let mut text = Vec::new();
         self.write_geojson(&mut text)
             .map_err(|error| self.cannot("geometry", error))?;
-        serde_json::from_slice(&text).map_err(|error| self.cannot("GeoJSON", error))
+        serde_json::from_slice(&text).map_err(|error| self.cannot("GeoJSON", error.to_string()))
     }
 
-    fn cannot(&self, part: &str, cause: impl Display) -> Fault {
+    fn cannot(&self, part: &str, cause: impl ToMessage) -> Fault {
         let id = &self.id;
-        Fault::malformed(format!(
+        Fault::malformed(message!(
             "cannot read the {part} of the feature {id:?}: {cause}"
         ))
     }

@@ -13,7 +13,10 @@ impl Notice {
         let file = file.display().to_string();
         match reload {
             Reload::Loaded(areas) => Self::AreasLoaded { file, areas },
-            Reload::Kept(cause) => Self::AreasKept { file, cause },
+            Reload::Kept(cause) => Self::AreasKept {
+                file,
+                cause: cause.sentence(),
+            },
         }
     }
 

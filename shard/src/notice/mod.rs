@@ -21,7 +21,7 @@ pub(crate) use text::named_features;
 
 /// Something that a job wants a person to know, although the job continues.
 ///
-/// `Display` gives a sentence. It can end with [settings](crate::Setting::split) that help.
+/// `Display` gives a sentence. It can end with the names of [settings](crate::Setting) that help.
 // The crate `geoclaim` can make only variants that are exhaustive. Those must get no further field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -121,7 +121,7 @@ impl CheckpointStore {
             }) {
                 return Ok(Some(own.within(FILE_BYTES)));
             }
-            let detail = format!(
+            let detail = message!(
                 "cannot save the checkpoint of partition {id}: another member has acquired it, or has added features to it"
             );
             Err(Fault::new(FaultKind::Fenced, detail))

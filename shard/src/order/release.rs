@@ -88,7 +88,7 @@ impl OrderedRun {
             return Ok(());
         }
         let notice = Notice::LateCalls { features };
-        let detail = format!("cannot commit the batch: {notice}; {}", CopyGap::LateCalls);
+        let detail = message!("cannot commit the batch: {notice}; {}", CopyGap::LateCalls);
         Err(Fault::new(FaultKind::Missing, detail))
     }
 

@@ -49,7 +49,7 @@ impl GroupRepair {
                 .filter(|checkpoint| state.span.has_id(checkpoint.topic_id.as_str()))
                 .ok_or_else(without_checkpoints)?;
             if checkpoint.selection.current.as_str() != selection {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot repair the table: the group {group} has other areas, another filter or other clipping; hint: give those of its members"
                 )));
             }
@@ -82,7 +82,7 @@ impl GroupRepair {
                 Ok(Some(checkpoint))
             };
             worker.wait(file.update(add))?.map_err(|refusal| {
-                let detail = format!(
+                let detail = message!(
                     "cannot repair the table: the checkpoint of its group cannot be stored ({}); hint: allow this client to replace files in the folder topics/",
                     refusal.one_line()
                 );
@@ -129,7 +129,7 @@ pub(crate) fn has_members(connection: &Connection, group: &str) -> Result<bool, 
 
 fn without_checkpoints() -> Fault {
     Fault::configuration(
-        "cannot repair the table: its group has no checkpoints in this topic; hint: name the group of an ordered handler that has run, and that may write to the store",
+        message!("cannot repair the table: its group has no checkpoints in this topic; hint: name the group of an ordered handler that has run, and that may write to the store"),
     )
     .about(Setting::Group)
 }

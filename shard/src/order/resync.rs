@@ -106,7 +106,9 @@ impl HandlerResync {
                 Region::read(state.clone(), Some(Arc::clone(&outline.areas)), progress).await?;
             // The reader takes another state if the wanted one was deleted meanwhile.
             if region.reader.state.span != state.span {
-                let detail = "cannot pass on the state: its snapshot is gone or damaged; hint: write a new one (geoclaim snapshot)";
+                let detail = message!(
+                    "cannot pass on the state: its snapshot is gone or damaged; hint: write a new one (geoclaim snapshot)"
+                );
                 return Err(Fault::new(FaultKind::Corrupt, detail));
             }
             regions.push(region);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use geoclaim_common::{Fault, stream::PartitionProgress};
+use geoclaim_common::{Fault, Message, stream::PartitionProgress};
 use geoclaim_consumer::{
     ConsumerBuilder,
     sink::{CallEnd, Change, Effect, FeatureState, Features, Sink},
@@ -153,7 +153,7 @@ impl Sink for OrderedSink {
         self.sink.takes_parts()
     }
 
-    async fn prepare_part(&self, state: Box<FeatureState>) -> Result<Box<FeatureState>, String> {
+    async fn prepare_part(&self, state: Box<FeatureState>) -> Result<Box<FeatureState>, Message> {
         self.sink.prepare_part(state).await
     }
 

@@ -262,7 +262,7 @@ impl OrderedRun {
     fn check_moves(&self) -> Result<(), Fault> {
         for (_, owned) in self.state.lock().all_owned() {
             if let Some(refusal) = owned.refused_move() {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot change the areas, the filter or the clipping of the group: its checkpoint cannot be stored ({}); hint: allow this client to create and replace files in the folder topics/, or fill a new table with a new group",
                     refusal.one_line()
                 )));

@@ -332,7 +332,7 @@ async fn a_call_that_outlasts_its_release_is_a_gap_only_if_another_member_has_be
         let checked = slow.run.check_calls().await;
         assert_eq!(slow.gap(), has_successor.then_some(CopyGap::LateCalls));
         assert_eq!(
-            checked.is_err_and(|fault| fault.detail.contains(r#"["f0"]"#)),
+            checked.is_err_and(|fault| fault.to_string().contains(r#"["f0"]"#)),
             has_successor
         );
         assert_eq!(slow.run.check_calls().await, Ok(()));

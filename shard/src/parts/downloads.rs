@@ -39,7 +39,7 @@ impl VerifiedPart {
         decode: impl FnOnce(Bytes) -> parquet::errors::Result<T>,
     ) -> Result<T, Fault> {
         match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| decode(self.file))) {
-            Ok(decoded) => decoded.map_err(|why| damaged(&self.key, &why)),
+            Ok(decoded) => decoded.map_err(|why| damaged(&self.key, &why.to_string())),
             Err(_) => Err(damaged(&self.key, &"it is no valid Parquet")),
         }
     }
@@ -157,7 +157,7 @@ impl Snapshots {
         worker: &'a Worker,
     ) -> impl Iterator<Item = Result<Vec<R>, Fault>> + use<'a, R> {
         self.read_parts(parts, worker, |part| {
-            part::decode(part.file).map_err(|why| damaged(&part.key, &why))
+            part::decode(part.file).map_err(|why| damaged(&part.key, &why.to_string()))
         })
     }
 

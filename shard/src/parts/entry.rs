@@ -102,7 +102,7 @@ fn envelope_of(
 ) -> Result<Envelope, Fault> {
     let text = |bytes| {
         std::str::from_utf8(bytes)
-            .map_err(|error| Fault::malformed(format!("cannot decode the record: {error}")))
+            .map_err(|error| Fault::malformed(message!("cannot decode the record: {error}")))
     };
     if let Some(value) = record.value.as_deref() {
         // Also a reader that keeps no body checks it. Otherwise a record that no snapshot accepts

@@ -180,7 +180,7 @@ impl Manifest {
     ) -> Result<Self, Fault> {
         let file: ManifestFile<'_> = serde_json::from_slice(text).map_err(|why| damaged(&why))?;
         if file.format != FORMAT {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot read {key}: it has format {}, and this geoclaim reads format {FORMAT}; hint: upgrade geoclaim",
                 file.format
             )));

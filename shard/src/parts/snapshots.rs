@@ -1,11 +1,9 @@
 //! Files of the snapshots of one topic.
 
-use std::fmt::Display;
-
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
-    Digest, Fault, FaultKind, Setting,
+    Digest, Fault, FaultKind, Setting, ToMessage,
     fault::{RetrySettings, pause},
     retention::bar_old_sweeps,
     store::{self, Store, layout::STATE},
@@ -112,7 +110,9 @@ impl Snapshots {
 
     /// Returns the key of a file that is named by its digest. No other text can become part of it.
     pub fn by_digest(&self, digest: &str, extension: &str) -> Result<Path, Fault> {
-        let digest: Digest = digest.parse().map_err(|why| damaged(&self.folder, &why))?;
+        let digest: Digest = digest
+            .parse::<Digest>()
+            .map_err(|why| damaged(&self.folder, &why.to_string()))?;
         Ok(self.below(&format!("files/{digest}.{extension}")))
     }
 
@@ -128,7 +128,7 @@ impl Snapshots {
     pub async fn manifest(&self, number: u64) -> Result<Manifest, Fault> {
         let key = self.key(number);
         let text = self.read_whole(&key, MANIFEST_BYTES, |_| true).await?;
-        Manifest::decode(key.as_ref(), &text, |why| damaged(&key, why))
+        Manifest::decode(key.as_ref(), &text, |why| damaged(&key, &why.to_string()))
     }
 
     /// Returns `None` for a manifest that is damaged or missing.
@@ -145,7 +145,7 @@ impl Snapshots {
         let key = self.key(manifest.number);
         let text = manifest
             .encode()
-            .map_err(|error| Fault::unavailable(format!("cannot write {key}: {error}")))?;
+            .map_err(|error| Fault::unavailable(message!("cannot write {key}: {error}")))?;
         self.create(&key, text.into()).await
     }
 
@@ -188,7 +188,7 @@ impl Snapshots {
                 None => tokio::time::sleep(pause(failures, &RetrySettings::default())).await,
             }
         }
-        Err(Fault::unavailable(format!(
+        Err(Fault::unavailable(message!(
             "cannot write {key}: the store keeps reporting a conflict with another request; hint: try again"
         )))
     }
@@ -239,7 +239,7 @@ pub fn missing(key: &Path) -> Fault {
     if key.as_ref().starts_with(STATE) {
         return damaged(key, &"it is missing");
     }
-    let detail = format!(
+    let detail = message!(
         "cannot read {key}: it is missing; hint: if a web server has the file, give it MIME types for .json, .parquet and .zst, as IIS needs them; otherwise restore the file, or let the publisher push all features again"
     );
     Fault::new(FaultKind::Corrupt, detail)
@@ -248,13 +248,13 @@ pub fn missing(key: &Path) -> Fault {
 }
 
 /// Returns the error for a file whose content is wrong.
-pub fn damaged(key: &Path, why: &dyn Display) -> Fault {
+pub fn damaged(key: &Path, why: &dyn ToMessage) -> Fault {
     let detail = if key.as_ref().starts_with(STATE) {
-        format!(
+        message!(
             "cannot read {key} of a snapshot: {why}; hint: restore the file, or resend the whole source and delete missing features; hint: delete a regional topic instead, so that its router refills it"
         )
     } else {
-        format!(
+        message!(
             "cannot read {key}: {why}; hint: check that the server gives the file and no login page, restore the file, or let the publisher push all features again"
         )
     };

@@ -291,7 +291,7 @@ pub fn failed(error: io::Error) -> Fault {
 }
 
 pub(crate) fn damaged() -> Fault {
-    Fault::unavailable(
-        "cannot read a temporary file: it is damaged; hint: check the disk of TMPDIR",
-    )
+    Fault::unavailable(message!(
+        "cannot read a temporary file: it is damaged; hint: check the disk of TMPDIR"
+    ))
 }

@@ -189,7 +189,7 @@ impl<'q, 'w> PartUploads<'q, 'w> {
         self.put_file(row_bytes, move || {
             let rows = rows()?;
             let file = encode(&rows)
-                .map_err(|error| Fault::unavailable(format!("cannot write a part: {error}")))?;
+                .map_err(|error| Fault::unavailable(message!("cannot write a part: {error}")))?;
             about.rows = rows.len() as u64;
             about.bytes = file.len() as u64;
             about.sha256 = Digest::of(&file).to_string();

@@ -49,8 +49,10 @@ impl InputSameness {
     pub fn give_notes(self, notes: impl IntoIterator<Item = InputNote>, notices: &NoticeList) {
         for note in notes {
             if self.repeats(note.kind) {
-                let text = note.to_string();
-                tracing::info!(note = geoclaim_common::Setting::split(&text).0, "as before");
+                tracing::info!(
+                    note = note.message().without_settings().sentence(),
+                    "as before"
+                );
             } else {
                 notices.give(Notice::Input(note));
             }

@@ -101,7 +101,7 @@ impl PublishLease {
 
     fn try_to_lock(path: &std::path::Path) -> Result<Option<Self>, Fault> {
         let cannot_lock = |error: std::io::Error| {
-            Fault::configuration(format!("cannot lock {}: {error}", path.display()))
+            Fault::configuration(message!("cannot lock {}: {error}", path.display()))
                 .caused_by(&error)
         };
         if let Some(folder) = path.parent() {
@@ -136,7 +136,7 @@ impl PublishLease {
                 let _ = tokio::time::timeout(LEASE / 4, leases.release(lease)).await;
                 result.map_err(|_| {
                     Fault::unavailable(
-                        "cannot continue to publish the whole source: its lease in the store has expired, so another publisher may have begun; hint: check the store, and repeat the job",
+                        message!("cannot continue to publish the whole source: its lease in the store has expired, so another publisher may have begun; hint: check the store, and repeat the job"),
                     )
                 })?
             }

@@ -53,7 +53,7 @@ impl RoutedAreas {
                 old_polygons == polygons && old_id.parse::<usize>().is_ok()
             });
             if let Some((other, _)) = renumbered {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot route the area number {id}: it has the polygons of the former number {other}, so the consumers of its topic would get another region; hint: give each area the property id, with the number that it has had"
                 )));
             }
@@ -66,7 +66,7 @@ impl RoutedAreas {
         if self.group == group {
             return Ok(());
         }
-        let detail = format!(
+        let detail = message!(
             "cannot go on in the group {group}: a router with the same sink has started in the group {}; hint: give all routers the same group",
             self.group
         );
@@ -111,7 +111,10 @@ mod tests {
         }
         for edit in [&[EAST][..], &[EAST, WEST], &[NORTH, WEST, EAST]] {
             let refusal = routed(edit).check_numbers(&before).unwrap_err();
-            assert!(refusal.detail.contains("the former number"), "{refusal}");
+            assert!(
+                refusal.to_string().contains("the former number"),
+                "{refusal}"
+            );
         }
     }
 }

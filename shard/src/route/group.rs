@@ -55,7 +55,7 @@ impl Router {
     fn refusal_of_group(&self, partition: i32) -> Fault {
         let topic = self.source.connection.topic_name();
         let group = &self.source.group;
-        let detail = format!(
+        let detail = message!(
             "cannot route partition {partition} of topic {topic}: another consumer uses the group {group}, so the regional topics lack the events that it takes; hint: stop that consumer or give each its own group, and start the router again, which then sends what is missing"
         );
         Fault::configuration(detail).about(Setting::Group)

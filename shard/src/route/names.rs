@@ -27,7 +27,7 @@ pub(crate) fn topics_of(
 ) -> Result<Vec<String>, Fault> {
     let ids = areas.all().ids();
     if ids.is_empty() || ids.len() > MAX_AREAS {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot route to {} areas: each needs a topic; hint: give 1 to {MAX_AREAS}",
             ids.len()
         )));
@@ -45,7 +45,7 @@ pub(crate) fn topics_of(
         let topic = pattern.replace(PLACEHOLDER, id);
         let letters = default_dead_letters(&topic);
         let cannot = |cause: String| {
-            let detail = format!(
+            let detail = message!(
                 "cannot route the area {id:?} to the topic {topic:?}: {cause}; hint: change the id of the area, or the name of the sink"
             );
             Fault::configuration(detail).about(Setting::Sink)
@@ -96,7 +96,8 @@ mod tests {
     fn topics(pattern: &str, ids: &[&str]) -> Result<Vec<String>, String> {
         let areas = ids.iter().map(|id| Area::from_bbox(*id, &Bbox::WORLD));
         let source = Connection::kafka("localhost:1", "world", "store");
-        topics_of(&source, pattern, &AreaSet::new(areas.collect())).map_err(|fault| fault.detail)
+        topics_of(&source, pattern, &AreaSet::new(areas.collect()))
+            .map_err(|fault| fault.to_string())
     }
 
     #[test]

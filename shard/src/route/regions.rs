@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
-    Digest, Envelope, Fault, FaultKind, Setting,
+    Digest, Envelope, Fault, FaultKind, Setting, ToMessage,
     envelope::{Content, peek_cover},
     kafka::{DEFAULT_MESSAGE_BYTES, KafkaSettings, TopicFacts, extent_without_settings},
     retention::{add_topic, listed_name, output_status, without_colon},
@@ -116,7 +116,7 @@ impl RegionalTopics {
             && source.partitions.is_none()
             && checked_topics.iter().any(|topic| topic.is_created)
         {
-            source.warn(Setting::RegionalPartitions.after(format!("with more than {FEW_AREAS} areas, each new regional topic has one partition, so only one member of a group reads it; create a topic first if it needs more, or set their number")));
+            source.warn(Setting::RegionalPartitions.after(message!("with more than {FEW_AREAS} areas, each new regional topic has one partition, so only one member of a group reads it; create a topic first if it needs more, or set their number")));
         }
 
         let opening = checked_topics
@@ -208,9 +208,11 @@ fn with_margin([west, south, east, north]: [f64; 4]) -> [f64; 4] {
     [west - margin, south - margin, east + margin, north + margin]
 }
 
-fn refusal(topic: &str, cause_and_advice: &str) -> Fault {
-    Fault::configuration(format!("cannot route to topic {topic}: {cause_and_advice}"))
-        .about(Setting::Sink)
+fn refusal(topic: &str, cause_and_advice: impl ToMessage) -> Fault {
+    Fault::configuration(message!(
+        "cannot route to topic {topic}: {cause_and_advice}"
+    ))
+    .about(Setting::Sink)
 }
 
 /// Awaits some work for each of several topics, and returns the results in the same order.
@@ -224,8 +226,10 @@ pub(super) async fn for_topics<T>(
 }
 
 impl RouteSource {
-    pub(super) fn warn(&self, cause: String) {
-        self.notices.give(Notice::Routing { cause });
+    pub(super) fn warn(&self, cause: impl ToMessage) {
+        self.notices.give(Notice::Routing {
+            cause: cause.to_message().sentence(),
+        });
     }
 
     /// Returns the state of a regional topic.
@@ -276,7 +280,7 @@ impl RouteSource {
         if let Some(bytes) = state.span.max_message_bytes
             && bytes < needed_bytes
         {
-            let cause = format!(
+            let cause = message!(
                 "it takes records of only {bytes} bytes; hint: set its max.message.bytes to {}",
                 needed_bytes + ADDED_BYTES
             );
@@ -291,7 +295,9 @@ impl RouteSource {
             // A damaged route record counts as missing, so that opening the topic writes it anew.
             Err(fault) if fault.kind == FaultKind::Corrupt => None,
             Ok(record) if !is_empty && !record.as_ref().is_some_and(has_filled_topic) => {
-                let cause = "it has records that no router of this store has written, and would lose their features; hint: delete it, or name other topics";
+                let cause = message!(
+                    "it has records that no router of this store has written, and would lose their features; hint: delete it, or name other topics"
+                );
                 return Err(refusal(&name, cause));
             }
             stored_record => stored_record?,
@@ -300,7 +306,7 @@ impl RouteSource {
             && other.source != source
             && state.span.has_id(&other.topic_id)
         {
-            let cause = format!(
+            let cause = message!(
                 "it has the features of topic {}; hint: delete it, or name other topics",
                 other.source
             );
@@ -317,8 +323,12 @@ impl RouteSource {
             let topic = name.clone();
             let cause = match blocking(move || unfit_settings(&kafka, &topic)).await? {
                 Some(cause) if is_empty => cause,
-                Some(cause) => format!("{cause}, and if it has lost records, delete it, so that the router fills it anew"),
-                None => "it keeps no complete state; hint: delete it, so that the router creates and fills it anew".to_owned(),
+                Some(cause) => message!(
+                    "{cause}, and if it has lost records, delete it, so that the router fills it anew"
+                ),
+                None => message!(
+                    "it keeps no complete state; hint: delete it, so that the router creates and fills it anew"
+                ),
             };
             return Err(refusal(&name, &cause));
         }

@@ -90,9 +90,9 @@ impl RouterResync {
         let region = Region::read(source, self.areas_of(&targets), &progress).await?;
         // The reader takes another state if the wanted one was deleted meanwhile.
         if region.reader.state.span != span {
-            return Err(Fault::unavailable(
-                "cannot resync the regional topics: the snapshot of the source is gone or damaged; hint: write a new one (geoclaim snapshot)",
-            ));
+            return Err(Fault::unavailable(message!(
+                "cannot resync the regional topics: the snapshot of the source is gone or damaged; hint: write a new one (geoclaim snapshot)"
+            )));
         }
 
         Worker::run(&progress, move |worker| {
@@ -170,7 +170,7 @@ impl RouterResync {
         worker: &Worker,
     ) -> Result<(), Fault> {
         if !regional.is_complete() {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot resync topic {}: its state is incomplete; hint: delete it, so that the router creates and fills it anew",
                 self.run.regions.name(topic.number)
             )));

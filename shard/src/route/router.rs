@@ -190,12 +190,12 @@ impl Router {
             return Err(damage);
         }
         if !state.is_kept() {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot route topic {topic}: it keeps no state in this store, so the router cannot know which areas have a feature; hint: check the store, or run geoclaim snapshot once"
             )));
         }
         if !state.is_complete() {
-            let detail = format!(
+            let detail = message!(
                 "cannot route topic {topic}: its state may lack features, because it was recreated or has lost records; hint: publish the whole table, and delete the missing features"
             );
             return Err(Fault::unavailable(detail).about(Setting::DeleteMissing));

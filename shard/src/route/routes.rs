@@ -195,7 +195,7 @@ impl RouterRun {
                 // The damaged snapshot of one region must not stop all others.
                 Err(fault) if fault.kind == FaultKind::Corrupt => {
                     let topic = self.regions.name(number);
-                    let cause = format!("cannot read the state of topic {topic}: {fault}");
+                    let cause = message!("cannot read the state of topic {topic}: {fault}");
                     self.router.source.warn(cause);
                 }
                 read => read?,

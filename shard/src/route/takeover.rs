@@ -268,9 +268,9 @@ impl RouterRun {
                 .is_some_and(|partition| partition.next < current.manifest.offset(id))
         };
         if !owned.keys().copied().any(is_behind) {
-            return Err(Fault::unavailable(
-                "cannot read the state at the offsets of the router: its snapshot has changed meanwhile; hint: try again",
-            ));
+            return Err(Fault::unavailable(message!(
+                "cannot read the state at the offsets of the router: its snapshot has changed meanwhile; hint: try again"
+            )));
         }
         self.assignment.mark_gap(is_behind);
         Ok(())
@@ -293,7 +293,7 @@ impl RouterRun {
             let previous = partition.checkpoint.replace(new.clone());
             let file = self.router.source.checkpoint_file(*id);
             if partition.assignment.is_revoked() || !new.replace(previous.as_ref(), &file).await? {
-                return Err(Fault::unavailable(format!(
+                return Err(Fault::unavailable(message!(
                     "cannot take partition {id} over: another member has it by now"
                 )));
             }

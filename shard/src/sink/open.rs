@@ -161,9 +161,9 @@ impl SinkUrl {
             }
             Self::StandardOutput => Arc::new(LineSink::stdout().form(options.line_form(&context))),
             _ => {
-                return Err(self.refusal(
-                    "cannot open the sink: it needs a job; hint: use `Connection::consume`",
-                ));
+                return Err(self.refusal(message!(
+                    "cannot open the sink: it needs a job; hint: use `Connection::consume`"
+                )));
             }
         })
     }
@@ -176,8 +176,8 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
 
     const SQLITE: &[u8] = b"SQLite format 3\0";
 
-    let cannot = |why| {
-        Err(super::url::wrong(format!(
+    let cannot = |why: Message| {
+        Err(super::url::wrong(message!(
             "cannot open {}: {why}",
             path.display()
         )))
@@ -187,7 +187,7 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
     if directory.is_some_and(|directory| !directory.is_dir()) {
-        return cannot("its directory does not exist; hint: create it");
+        return cannot(message!("its directory does not exist; hint: create it"));
     }
     // A file with a log is a database, and its start can still be in the log.
     if geoclaim_common::sqlite::log_of(path).exists() {
@@ -203,7 +203,9 @@ fn check_file(path: &std::path::Path) -> Result<(), Fault> {
         .is_ok();
     // A new database is empty at first.
     if is_read && !start.is_empty() && start != SQLITE {
-        return cannot("it is not a GeoPackage; hint: choose another name");
+        return cannot(message!(
+            "it is not a GeoPackage; hint: choose another name"
+        ));
     }
     Ok(())
 }

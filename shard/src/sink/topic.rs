@@ -46,12 +46,12 @@ impl OutputOptions {
         context: SinkContext<'_>,
     ) -> Result<TopicSink, Fault> {
         if self.regional_partitions.is_some() {
-            return Err(wrong(format!(
+            return Err(wrong(message!(
                 "cannot set the regional partitions of topic {name}: only a router has regional topics; hint: put {{area}} into the name, or leave the number out"
             )).about(Setting::RegionalPartitions));
         }
         let (input, group) = context.input.ok_or_else(|| {
-            wrong(format!(
+            wrong(message!(
                 "cannot write to topic {name}: this sink needs a consumer that reads Kafka; hint: use another sink, or connect to brokers"
             ))
             .about(Setting::Brokers)
@@ -86,7 +86,7 @@ impl OutputOptions {
             };
             let facts = wanted_topic.ensure(&kafka, || {
                 if !create_topic {
-                    let detail = format!(
+                    let detail = message!(
                         "cannot write to topic {name}: it does not exist at {}; hint: check its name, or let the consumer create it",
                         kafka.brokers
                     );

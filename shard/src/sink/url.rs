@@ -1,6 +1,6 @@
 //! Destination of a consumer, parsed from a text.
 
-use geoclaim_common::{Fault, Setting};
+use geoclaim_common::{Fault, Message, Setting, ToMessage};
 #[cfg(feature = "gpkg")]
 use geoclaim_consumer::{
     ledger::{GeoPackageLedger, GeoPackageWrites},
@@ -16,8 +16,12 @@ use geoclaim_consumer::{
     stored_features::PostgisFeatures,
 };
 
-const EXPECTED: &str = "unknown kind of sink; hint: give FILE.gpkg (a GeoPackage), postgres://USER@HOST/DATABASE (PostGIS), file:///DIRECTORY, s3://BUCKET/PREFIX, \
-     gs:// or az:// (a clipped copy of each body as an object), kafka:TOPIC (another topic), http://HOST/PATH (a POST for each change), or stdout: (one GeoJSON feature a line; for a file, add > features.geojsonl)";
+fn unknown_kind() -> Message {
+    message!(
+        "unknown kind of sink; hint: give FILE.gpkg (a GeoPackage), postgres://USER@HOST/DATABASE (PostGIS), file:///DIRECTORY, s3://BUCKET/PREFIX, \
+     gs:// or az:// (a clipped copy of each body as an object), kafka:TOPIC (another topic), http://HOST/PATH (a POST for each change), or stdout: (one GeoJSON feature a line; for a file, add > features.geojsonl)"
+    )
+}
 
 /// Destination of a consumer. Any text converts into it; [`SinkUrl::check`] reports a wrong one.
 ///
@@ -122,13 +126,15 @@ impl SinkUrl {
                 ("http", cfg!(feature = "http"))
             }
             Self::StandardOutput => return Ok(()),
-            Self::Unknown => return Err(wrong(format!("cannot use the sink: {EXPECTED}"))),
+            Self::Unknown => {
+                return Err(wrong(message!("cannot use the sink: {}", unknown_kind())));
+            }
         };
 
         if is_compiled_in {
             return Ok(());
         }
-        let detail = format!(
+        let detail = message!(
             "cannot use the sink: it is not compiled in; hint: build with the Cargo feature {feature}"
         );
         Err(Fault::configuration(detail).about(Setting::CargoFeatures))
@@ -136,7 +142,7 @@ impl SinkUrl {
 
     /// Returns the error for a sink that cannot do something: that of [`SinkUrl::check`], or else
     /// one with this detail.
-    pub(super) fn refusal(&self, detail: &str) -> Fault {
+    pub(super) fn refusal(&self, detail: impl ToMessage) -> Fault {
         self.check().err().unwrap_or_else(|| wrong(detail))
     }
 
@@ -155,9 +161,12 @@ impl SinkUrl {
         let cause =
             crate::topics::blocking(move || Ok(geoclaim_common::sqlite::make_whole(&path).err()))
                 .await
-                .unwrap_or_else(|fault| Some(fault.detail))?;
+                .unwrap_or_else(|fault| Some(fault.message))?;
         let file = file.clone();
-        Some(crate::Notice::LogRemains { file, cause })
+        Some(crate::Notice::LogRemains {
+            file,
+            cause: cause.sentence(),
+        })
     }
 
     /// Returns whether the sink stores features and a ledger.
@@ -180,7 +189,7 @@ impl SinkUrl {
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => Ok(Box::new(PostgisFeatures::open(url, layer, consumer).await?)),
             _ => Err(self.refusal(
-                "cannot read features from this sink: it stores none; hint: use gpkg:FILE or postgres://…",
+                message!("cannot read features from this sink: it stores none; hint: use gpkg:FILE or postgres://…"),
             )),
         }
     }
@@ -196,7 +205,7 @@ impl SinkUrl {
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => Ok(Box::new(PostgisLedger::open(url, layer).await?)),
             _ => Err(self.refusal(
-                "cannot read a ledger from this sink: it has none; hint: use gpkg:FILE or postgres://…",
+                message!("cannot read a ledger from this sink: it has none; hint: use gpkg:FILE or postgres://…"),
             )),
         }
     }
@@ -212,7 +221,7 @@ impl SinkUrl {
             #[cfg(feature = "postgis")]
             Self::Postgis(url) => Ok(Box::new(PostgisWrites::install(url, name).await?)),
             _ => Err(self.refusal(
-                "cannot log the writes to this sink: it stores no features; hint: use gpkg:FILE or postgres://…",
+                message!("cannot log the writes to this sink: it stores no features; hint: use gpkg:FILE or postgres://…"),
             )),
         }
     }
@@ -228,13 +237,13 @@ pub(crate) fn service_url(text: &str) -> Result<url::Url, Fault> {
         text.parse()
     };
     url.map_err(|error| {
-        wrong(format!(
+        wrong(message!(
             "cannot use the URL of the sink: {error}; hint: give http://HOST:PORT/PATH"
         ))
     })
 }
 
 /// Returns the error for a sink that cannot be used.
-pub(super) fn wrong(detail: impl Into<String>) -> Fault {
+pub(super) fn wrong(detail: impl ToMessage) -> Fault {
     Fault::configuration(detail).about(Setting::Sink)
 }

@@ -1,6 +1,6 @@
 //! Job that writes a snapshot.
 
-use geoclaim_common::{Fault, Setting, Spool, clock::Stopwatch, store::Store};
+use geoclaim_common::{Fault, Message, Setting, Spool, clock::Stopwatch, store::Store};
 use serde::Serialize;
 
 use super::{CurrentState, SnapshotRule, write::write};
@@ -101,18 +101,20 @@ impl SnapshotJob {
         // First, so that a wrong topic leaves no store behind.
         let span = super::topic::span(&self.connection).await?;
 
-        let refusal = |why: &str| {
+        let refusal = |why: Message| {
             let topic = self.connection.topic_name();
-            Fault::configuration(format!("cannot write a snapshot of topic {topic}: {why}"))
+            Fault::configuration(message!("cannot write a snapshot of topic {topic}: {why}"))
         };
         if span.is_compacted && !self.is_only_due {
-            return Err(refusal(
-                "compaction can delete the newest state of a feature; hint: set cleanup.policy=delete",
-            ));
+            return Err(refusal(message!(
+                "compaction can delete the newest state of a feature; hint: set cleanup.policy=delete"
+            )));
         }
         let store = self.connection.readable_store().await?;
         if !self.is_only_due && CurrentState::has_lifecycle(&self.connection).await {
-            let why = "a lifecycle rule of the bucket would delete its bodies; hint: remove the rule, and let the sweep delete bodies";
+            let why = message!(
+                "a lifecycle rule of the bucket would delete its bodies; hint: remove the rule, and let the sweep delete bodies"
+            );
             return Err(refusal(why).about(Setting::Store));
         }
 
@@ -165,9 +167,9 @@ impl SnapshotJob {
             }
         }
 
-        Err(Fault::unavailable(
-            "cannot write a snapshot: other jobs keep writing newer ones; hint: try again",
-        ))
+        Err(Fault::unavailable(message!(
+            "cannot write a snapshot: other jobs keep writing newer ones; hint: try again"
+        )))
     }
 }
 

@@ -119,7 +119,7 @@ impl RouteRecord {
         let key = key_of(store, topic);
         let text = store::read(store, &key, FILE_BYTES).await?;
         text.map(|text| serde_json::from_slice(&text)).transpose().map_err(|error| {
-            let detail = format!(
+            let detail = message!(
                 "cannot read {key}: {error}; hint: restart the router of {topic}, which writes it again, or delete the file"
             );
             Fault::new(FaultKind::Corrupt, detail)
@@ -254,7 +254,7 @@ impl TopicRoute {
         };
         let topic = &self.topic;
         let RouteRecord { source, area, .. } = &self.record;
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot {action} topic {topic} for the area {wider:?}: the topic has only the features of the routed area {area:?}, which does not contain it; hint: take that area or a part of it, or {action} topic {source}"
         )))
     }
@@ -288,7 +288,7 @@ impl TopicRoute {
     /// Refuses to read areas whose features the router has yet to send.
     pub async fn check_resynced(&self, areas: &AreaSet) -> Result<(), Fault> {
         match self.growth(Some(areas)).await? {
-            Some(cause) => Err(Fault::unavailable(format!(
+            Some(cause) => Err(Fault::unavailable(message!(
                 "cannot read the areas: {cause}; hint: check that the router runs, and try again"
             ))),
             None => Ok(()),
@@ -307,7 +307,7 @@ impl TopicRoute {
         }
         let topic = &self.topic;
         let area = &self.record.area;
-        Err(Fault::unavailable(format!(
+        Err(Fault::unavailable(message!(
             "cannot read the areas: the router has enlarged the area {area:?} of topic {topic} after the state that was read; hint: {advice}"
         )))
     }
@@ -371,7 +371,7 @@ pub async fn routed_state(state: CurrentState) -> Result<CurrentState, Fault> {
     let connection = &state.connection;
     let notify = |notice| connection.notice_handler()(&notice);
     if route.catch_up(connection, LAG_PAUSE, notify).await == Some(false) {
-        let detail = format!(
+        let detail = message!(
             "cannot read topic {}: {}",
             route.topic,
             CopyGap::RouterBehind
@@ -396,9 +396,10 @@ pub async fn check_unrouted(state: &CurrentState) -> Result<(), Fault> {
     };
     let topic = state.connection.topic_name();
     match RouteRecord::read(&state.snapshots.store, topic).await? {
-        Some(record) if !record.is_retired => Err(Fault::configuration(format!(
+        Some(record) if !record.is_retired => Err(Fault::configuration(message!(
             "cannot publish to topic {topic}: a router feeds it, and it would differ from its source; hint: publish to topic {}, or, if that router is gone for good, delete {} in the store",
-            record.source, file.location
+            record.source,
+            file.location
         ))),
         _ => Ok(()),
     }
@@ -416,7 +417,7 @@ pub async fn deleted_topic(connection: &Connection, store: &Store) -> Option<Fau
     if record.is_retired || brokers.has_topic(topic).await.ok()? {
         return None;
     }
-    let detail = format!(
+    let detail = message!(
         "cannot use topic {topic}: it does not exist, or was deleted; hint: run the router of {}, which creates and fills it within a minute, and then try again",
         record.source
     );

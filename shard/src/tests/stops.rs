@@ -149,5 +149,11 @@ fn an_unreadable_record_still_counts_after_a_failure_has_healed() {
 
     let result = &group.results[&member];
     assert_eq!((result.report.dead_lettered, result.gap), (2, None));
-    assert!(result.check().unwrap_err().detail.contains("dead-lettered"));
+    assert!(
+        result
+            .check()
+            .unwrap_err()
+            .to_string()
+            .contains("dead-lettered")
+    );
 }

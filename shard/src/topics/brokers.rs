@@ -105,7 +105,7 @@ impl TopicHost for KafkaSettings {
 
 /// Returns the error for a topic that the publisher may not create.
 fn missing_topic(kafka: &KafkaSettings, topic: &str) -> Fault {
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "cannot publish: topic {topic} does not exist at {}; hint: create it, or let the publisher create it",
         kafka.brokers
     ))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use geoclaim_common::{
-    Fault,
+    Fault, Message,
     kafka::{
         KafkaSettings, NewTopic, TopicFacts, ensure_topic, own_settings_of_topic, settings_of_topic,
     },
@@ -89,10 +89,10 @@ impl WantedTopic<'_> {
 
 /// Returns `CAUSE; hint: WHAT TO DO` if the settings of a topic do not show that the broker keeps all
 /// its records. Blocks.
-pub(crate) fn unfit_settings(kafka: &KafkaSettings, topic: &str) -> Result<Option<String>, Fault> {
+pub(crate) fn unfit_settings(kafka: &KafkaSettings, topic: &str) -> Result<Option<Message>, Fault> {
     let settings = settings_of_topic(kafka, topic)?;
     if !settings.contains_key("retention.ms") {
-        return Ok(Some(format!(
+        return Ok(Some(message!(
             "the broker does not tell whether it keeps all records; hint: grant DescribeConfigs for the topic {topic}, which needs retention.ms=-1 and retention.bytes=-1"
         )));
     }
@@ -109,6 +109,6 @@ pub(crate) fn unfit_settings(kafka: &KafkaSettings, topic: &str) -> Result<Optio
     let actual = actual.join(" and ");
     let needed = needed.join(" and ");
     let cause =
-        format!("the broker deletes its records, because it has {actual}; hint: set {needed}");
+        message!("the broker deletes its records, because it has {actual}; hint: set {needed}");
     Ok((!actual.is_empty()).then_some(cause))
 }

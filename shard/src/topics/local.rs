@@ -74,7 +74,7 @@ impl LocalDirectory {
     /// Returns the error for a failed action on the directory.
     #[doc(hidden)]
     pub fn fault(&self, action: &str, error: &io::Error) -> Fault {
-        Fault::configuration(format!("cannot {action} {}: {error}", self.0.display()))
+        Fault::configuration(message!("cannot {action} {}: {error}", self.0.display()))
             .caused_by(error)
     }
 
@@ -94,13 +94,13 @@ impl LocalDirectory {
     pub fn file(&self, topic: &str) -> Result<PathBuf, Fault> {
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         if topic.is_empty() || topic.starts_with('.') || !topic.chars().all(is_allowed) {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot use {topic:?} as the name of a topic; hint: use letters, digits, \".\", \"_\" and \"-\""
             )));
         }
         let name = format!("{topic}.topic");
         if let Some(flaw) = platform::name_flaw(&name) {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot use {topic:?} as the name of a topic: {flaw}; hint: choose another one"
             )));
         }

@@ -108,7 +108,7 @@ impl TopicPlace {
             if self.is_nowhere() {
                 return no_topic();
             }
-            let detail = format!(
+            let detail = message!(
                 "cannot {action} with a local directory: it needs Kafka; hint: connect to brokers"
             );
             Fault::configuration(detail).about(Setting::Brokers)
@@ -227,7 +227,9 @@ impl TopicPlace {
 
 /// Returns the error for a job that needs a topic, on a connection that has only a store.
 pub(crate) fn no_topic() -> Fault {
-    let detail = "cannot use the topic: the connection has only a store; hint: connect to brokers or to a local directory";
+    let detail = message!(
+        "cannot use the topic: the connection has only a store; hint: connect to brokers or to a local directory"
+    );
     Fault::configuration(detail).about(geoclaim_common::Setting::Brokers)
 }
 

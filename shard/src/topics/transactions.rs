@@ -38,7 +38,7 @@ pub async fn wait_for_transactions(
         }
 
         if waiting.elapsed() > TRANSACTION_TIMEOUT {
-            return Ok(Some(Fault::unavailable(format!(
+            return Ok(Some(Fault::unavailable(message!(
                 "cannot read topic {topic} to its end: an open transaction of another producer hides {records} of its records; hint: run again when it has ended"
             ))));
         }

@@ -4,18 +4,19 @@
 
 use std::{collections::HashSet, ops::Range};
 
-use geoclaim_common::values::{Cell, CellType, Column};
+use geoclaim_common::{
+    Message,
+    values::{Cell, CellType, Column},
+};
 use geoclaim_table::{
     ColumnBuilder,
     arrow_array::ArrayRef,
     arrow_schema::{DataType, Schema},
 };
-use parquet::{
-    errors::{ParquetError, Result},
-    file::metadata::FileMetaData,
-};
+use parquet::{errors::Result, file::metadata::FileMetaData};
 use serde_json::{Map, Value};
 
+use super::refusal;
 use super::{
     decoding::{Decoding, Leaves},
     exported::Restoration,
@@ -48,7 +49,7 @@ pub(super) fn describe_fields(
     file: &FileMetaData,
     arrow: &Schema,
     writer_schema: Option<&Schema>,
-    on_renamed: impl Fn(&str, &str) -> Result<(), String>,
+    on_renamed: impl Fn(&str, &str) -> Result<(), Message>,
 ) -> Result<Vec<FileColumn>> {
     let fields = arrow.fields();
     let mut leaves = Leaves::of(file.schema_descr());
@@ -61,7 +62,7 @@ pub(super) fn describe_fields(
         let mut name = field.name().clone();
         let mut decoding = leaves.decoding(field.data_type()).ok_or_else(|| {
             let kind = field.data_type();
-            ParquetError::General(format!("the column {name:?} has the type {kind}, which no table has; hint: write the file without it"))
+            refusal(message!("the column {name:?} has the type {kind}, which no table has; hint: write the file without it"))
         })?;
         if let Some(writer_field) = writer_schema.and_then(|schema| schema.fields().get(index)) {
             decoding.copy_time_zones(writer_field.data_type());
@@ -76,7 +77,7 @@ pub(super) fn describe_fields(
                 .map(|number| format!("{name}_{number}"))
                 .find(|candidate| taken_names.insert(candidate.clone()))
                 .unwrap_or_default();
-            on_renamed(&name, &free_name).map_err(ParquetError::General)?;
+            on_renamed(&name, &free_name).map_err(refusal)?;
             name = free_name;
         }
 

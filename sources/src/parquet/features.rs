@@ -4,7 +4,10 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use geoclaim_common::values::{Cell, JsonWriter, Spelling};
+use geoclaim_common::{
+    Message,
+    values::{Cell, JsonWriter, Spelling},
+};
 use geoclaim_geometry::{
     Bbox,
     geojson::Epsg,
@@ -137,23 +140,23 @@ impl FileContext {
     }
 
     /// Converts a value of the geometry column to GeoJSON. Returns `None` for null.
-    fn geojson(&self, value: &Cell<'_>) -> Result<Option<ConvertedGeometry>, String> {
+    fn geojson(&self, value: &Cell<'_>) -> Result<Option<ConvertedGeometry>, Message> {
         let converted = match (value, self.geometry_column.encoding) {
             (Cell::Null, _) => return Ok(None),
             (Cell::Bytes(bytes), None) => self.geojson_of_wkb(bytes),
-            (_, None) => Err("its encoding is not WKB".to_owned()),
+            (_, None) => Err(message!("its encoding is not WKB")),
             (_, Some(encoding)) => encoding
                 .convert(value)
                 .and_then(|geometry| self.geojson_of_wkb(&geometry.wkb)),
         };
         converted
             .map(Some)
-            .map_err(|problem| format!("{problem}; hint: {FOR_THE_OWNER}"))
+            .map_err(|problem| message!("{problem}; hint: {FOR_THE_OWNER}"))
     }
 
-    fn geojson_of_wkb(&self, bytes: &[u8]) -> Result<ConvertedGeometry, String> {
+    fn geojson_of_wkb(&self, bytes: &[u8]) -> Result<ConvertedGeometry, Message> {
         wkb::to_straight_geojson(bytes, self.geometry_column.edges.as_ref(), wkb::to_geojson)
-            .map_err(String::from)
+            .map_err(Message::from)
     }
 
     /// Warns of what the conversion of a geometry to GeoJSON has changed.
@@ -253,7 +256,7 @@ impl<'a> LineWriter<'a> {
             Ok(geometry) => geometry,
             Err(problem) => {
                 let problem = with_row_id(self.shown_id(row), problem);
-                text.extend(format!("{UNREADABLE_ROW}{}}}\n", Value::from(problem)).bytes());
+                text.extend(format!("{UNREADABLE_ROW}{}}}\n", problem.to_json()).bytes());
                 return;
             }
         };
@@ -310,7 +313,7 @@ impl<'a> LineWriter<'a> {
                 let path = &self.file.path;
                 self.file.note_once(
                     NoteKind::BinaryColumn,
-                    format_args!("column {name:?} of {path}, in Base64"),
+                    message!("column {name:?} of {path}, in Base64"),
                 );
             }
         }

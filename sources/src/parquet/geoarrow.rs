@@ -1,6 +1,6 @@
 //! Converts geometries in the encodings of GeoArrow to WKB, so that all encodings give the same body.
 
-use geoclaim_common::values::Cell;
+use geoclaim_common::{Message, values::Cell};
 use geoclaim_geometry::wkb::{GeometryKind, WkbContent, WkbType};
 
 /// A native encoding of GeoArrow. Its name is the type of all geometries of the column, in lower
@@ -26,7 +26,7 @@ impl ArrowEncoding {
     }
 
     /// Converts a value that is not null.
-    pub(super) fn convert(self, value: &Cell<'_>) -> Result<ArrowGeometry, String> {
+    pub(super) fn convert(self, value: &Cell<'_>) -> Result<ArrowGeometry, Message> {
         let mut geometry = ArrowGeometry::default();
         let malformed = || {
             let name = self.0.name().to_ascii_lowercase();

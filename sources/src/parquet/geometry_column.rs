@@ -21,6 +21,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::geoarrow::ArrowEncoding;
+use super::refusal;
 
 /// Names of a binary column that has the geometries if no metadata names one.
 const USUAL_NAMES: [&str; 4] = ["geometry", "geom", "wkb_geometry", "wkb"];
@@ -113,13 +114,13 @@ impl GeometryColumn {
 
         let fields = metadata.file_metadata().schema().get_fields();
         if !fields.iter().any(|field| field.name() == name) {
-            return Err(ParquetError::General(format!(
+            return Err(refusal(message!(
                 "the file has no column {name:?}, in which its metadata expects the geometry; hint: write the file with it"
             )));
         }
         let encoding = ArrowEncoding::named(&column.encoding);
         if encoding.is_none() && !column.encoding.eq_ignore_ascii_case("WKB") {
-            return Err(ParquetError::General(format!(
+            return Err(refusal(message!(
                 "its geometries have the encoding {}, which GeoParquet does not have; hint: convert it with ogr2ogr FILE.gpkg FILE",
                 column.encoding
             )));
@@ -176,9 +177,9 @@ impl GeometryColumn {
         }
 
         if is_needed {
-            return Err(ParquetError::General(
-                "the file has no geometry: neither GeoParquet metadata nor a column of the type GEOMETRY; hint: write it with GeoDataFrame.to_parquet".into(),
-            ));
+            return Err(refusal(message!(
+                "the file has no geometry: neither GeoParquet metadata nor a column of the type GEOMETRY; hint: write it with GeoDataFrame.to_parquet"
+            )));
         }
         Ok(Self::default())
     }

@@ -8,7 +8,7 @@ use std::{
     thread::JoinHandle,
 };
 
-use geoclaim_common::values::Column;
+use geoclaim_common::{ToMessage, values::Column};
 use geoclaim_geometry::Bbox;
 use geoclaim_table::{
     ExportNote,
@@ -213,7 +213,7 @@ impl FileContext {
             .build()
     }
 
-    pub(super) fn note_once(&self, kind: NoteKind, detail: impl std::fmt::Display) {
+    pub(super) fn note_once(&self, kind: NoteKind, detail: impl ToMessage) {
         let mut reported_kinds = self.reported_kinds.lock();
         if !reported_kinds.contains(&kind) {
             reported_kinds.push(kind);

@@ -26,7 +26,10 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::schema::{Schema, SchemaColumn};
+use geoclaim_common::{
+    Message,
+    schema::{Schema, SchemaColumn},
+};
 use geoclaim_geometry::Bbox;
 use geoclaim_table::{
     ExportNote, arrow_schema::Schema as ArrowSchema, description::TableDescription,
@@ -81,7 +84,7 @@ pub(crate) struct ParquetReading<'a> {
     /// Returns whether a file with this metadata is read as the table that was exported.
     pub(crate) takes_export: &'a dyn Fn(&ExportNote) -> bool,
     /// Gets a repeated name and its replacement, and can refuse the file.
-    pub(crate) on_renamed: &'a dyn Fn(&str, &str) -> Result<(), String>,
+    pub(crate) on_renamed: &'a dyn Fn(&str, &str) -> Result<(), Message>,
     /// Keys of the path that are text in other files of the dataset.
     pub(crate) path_columns: &'a crate::path_columns::PathColumns,
     pub(crate) notes: &'a InputNotes,
@@ -95,10 +98,9 @@ impl ParquetReading<'_> {
             return Ok(self.within.or(self.within_if_possible));
         }
         if self.within.is_some() {
-            return Err(ParquetError::General(
+            return Err(refusal(message!(
                 "the coordinates are not in WGS 84, so a box cannot select features; hint: leave it out"
-                    .into(),
-            ));
+            )));
         }
         Ok(None)
     }
@@ -444,7 +446,7 @@ fn damaged(error: ParquetError) -> ParquetError {
     match error {
         // The disk or the store has failed.
         ParquetError::External(error) if error.is::<io::Error>() => ParquetError::External(error),
-        error => ParquetError::General(format!(
+        error => refusal(message!(
             "it is cut off, damaged or encrypted ({}); hint: download or write it again",
             cause_of(error)
         )),
@@ -452,12 +454,20 @@ fn damaged(error: ParquetError) -> ParquetError {
 }
 
 /// Returns the text of an error, without the name of its kind.
-pub(crate) fn cause_of(error: ParquetError) -> String {
+pub(crate) fn cause_of(error: ParquetError) -> Message {
     match error {
-        ParquetError::General(cause) | ParquetError::EOF(cause) => cause,
-        ParquetError::External(cause) => cause.to_string(),
-        other => other.to_string(),
+        ParquetError::General(cause) | ParquetError::EOF(cause) => cause.into(),
+        ParquetError::External(cause) => match cause.downcast() {
+            Ok(message) => *message,
+            Err(cause) => cause.to_string().into(),
+        },
+        other => other.to_string().into(),
     }
+}
+
+/// Returns an error that keeps its message until [`cause_of`] takes it.
+fn refusal(message: Message) -> ParquetError {
+    ParquetError::External(Box::new(message))
 }
 
 impl Read for ParquetFeatures {
@@ -539,8 +549,14 @@ mod tests {
         ];
         for within in [None, Some(Bbox::new(0.0, 0.0, 5.0, 5.0).unwrap())] {
             let lines = lines("", &rows, within).unwrap();
-            let problem = r#"{"unreadable":"id 0: a coordinate is not a finite number"#;
-            assert!(lines.len() == 2 && lines[0].contains(problem), "{lines:?}");
+            let problem = crate::read::first_unreadable_row(lines[0].as_bytes())
+                .unwrap()
+                .to_string();
+            assert!(
+                problem.starts_with("id 0: a coordinate is not a finite number"),
+                "{problem}"
+            );
+            assert_eq!(lines.len(), 2);
             assert!(lines[1].contains(r#""id":1,"geometry":{"type":"LineString""#));
         }
     }

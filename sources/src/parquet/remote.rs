@@ -8,7 +8,7 @@ use std::{
 use bytes::{Buf as _, Bytes};
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
-    Fault,
+    Fault, ToMessage,
     store::{self, InputBucket},
 };
 use object_store::{ObjectMeta, ObjectStoreExt as _, path::Path};
@@ -66,11 +66,10 @@ async fn readable_files(
     pattern: &str,
     key: &str,
 ) -> Result<Vec<RemoteFile>, Fault> {
-    let refusal = |cause: &dyn std::fmt::Display| {
-        Fault::configuration(format!("cannot read {pattern}: {cause}"))
-    };
+    let refusal =
+        |cause: &dyn ToMessage| Fault::configuration(message!("cannot read {pattern}: {cause}"));
     let parse_path = |text| {
-        Path::parse(text).map_err(|error| refusal(&format!("{error}; hint: check the path")))
+        Path::parse(text).map_err(|error| refusal(&message!("{error}; hint: check the path")))
     };
     let is_folder = key.is_empty() || key.ends_with('/');
     let before_star = key.split('*').next().unwrap_or_default();
@@ -102,7 +101,7 @@ async fn readable_files(
     };
     objects.retain(|object| is_selected(object, folder, &key_pattern));
     if objects.is_empty() {
-        return Err(refusal(&"no file matches; hint: check the path"));
+        return Err(refusal(&message!("no file matches; hint: check the path")));
     }
 
     // The permission to list objects does not include that to read them.

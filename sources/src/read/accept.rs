@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use geoclaim_common::{Message, ToMessage};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Mending, ScanError, check_crs, member, scalar_text},
     system::ReferenceSystem,
@@ -67,7 +68,7 @@ impl InputBody {
             return measure(&self.raw, self.crs);
         };
         let Some(bytes) = cut.apply(&self.raw.bytes) else {
-            let problem = "the name of a member is no valid text; hint: correct it";
+            let problem = message!("the name of a member is no valid text; hint: correct it");
             // A syntax error that `measure` finds is the better message, so it comes first.
             return measure(&self.raw, self.crs)
                 .and(Err(ReadProblem::new(self.raw.place, problem)));
@@ -106,7 +107,8 @@ impl InputBody {
     }
 
     /// Names the id in a problem of a row of a table.
-    pub fn with_id(&self, problem: String) -> String {
+    pub fn with_id(&self, problem: impl ToMessage) -> Message {
+        let problem = problem.to_message();
         if let Some(ids) = &self.object_ids
             && let Some(explained) = ids.explain(self.raw.place, &problem)
         {
@@ -178,12 +180,19 @@ impl InputBody {
                 continue;
             };
 
-            let locate = |problem| self.raw.problem(&ScanError::new(member.start, problem));
+            let locate = |problem: Message| {
+                let place = self
+                    .raw
+                    .place
+                    .within(body, &ScanError::new(member.start, ""));
+                ReadProblem::new(place, problem)
+            };
             let crs = self.rule.choose(Some(&name)).map_err(locate)?;
             if *first_crs.get_or_insert(crs) != crs {
-                return Err(locate(super::with_conversion(
-                    "the body names two reference systems",
-                )));
+                return Err(locate(
+                    self.rule
+                        .with_conversion("the body names two reference systems"),
+                ));
             }
 
             if check_crs(body, member.clone(), crs).is_err() {

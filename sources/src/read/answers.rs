@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use geoclaim_common::Message;
+
 /// The pagination of one download, from its URL and its response headers. It has no `Debug`,
 /// because its URLs can have a token.
 #[derive(Clone, Default)]
@@ -33,7 +35,7 @@ pub(crate) struct ResponsePage {
     /// Header which says that rows are missing.
     pub(crate) truncation_header: Option<&'static str>,
     /// How to get all rows.
-    pub(crate) advice: String,
+    pub(crate) advice: Message,
 }
 
 impl ResponsePage {
@@ -68,7 +70,7 @@ impl ResponsePage {
 #[derive(Debug)]
 pub(super) struct ResponseGap {
     pub(super) cause: String,
-    pub(super) advice: String,
+    pub(super) advice: Message,
 }
 
 /// The downloads of a run, by their URLs.

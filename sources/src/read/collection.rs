@@ -231,7 +231,7 @@ impl CollectionParser {
         match self.kind.as_deref() {
             Some("FeatureCollection") if self.has_features => Ok(()),
             Some("FeatureCollection") => Err(window.problem(
-                "missing member \"features\" of a FeatureCollection; hint: if it has none, write \"features\": []",
+                message!("missing member \"features\" of a FeatureCollection; hint: if it has none, write \"features\": []"),
             )),
             Some(kind) => Err(window.problem(format!(
                 "expected \"type\" FeatureCollection after the features, found {kind:?}"
@@ -322,7 +322,7 @@ fn take_value<R: io::Read>(window: &mut Window<R>) -> Result<Bytes, ReadProblem>
             Err(_) => window.available().len(),
         };
         if min_length > window.max_body_bytes() {
-            return Err(window.problem(Setting::BodyBytes.after(format!(
+            return Err(window.problem(Setting::BodyBytes.after(message!(
                 "a member of the collection has more than {} bytes, the maximum size of a body; hint: raise it",
                 window.max_body_bytes()
             ))));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 use geoclaim_geometry::geojson::{BodyCrs, check_crs};
 
 use super::{InputNotes, collection::CollectionFacts, crs::CrsRule};
@@ -52,12 +52,12 @@ impl ReadContext {
     }
 
     /// Returns the CRS of a collection with this `crs` member. `declared` is that of the options.
-    pub(super) fn crs(&self, member: Option<&[u8]>, declared: BodyCrs) -> Result<BodyCrs, String> {
+    pub(super) fn crs(&self, member: Option<&[u8]>, declared: BodyCrs) -> Result<BodyCrs, Message> {
         match (self.rule, member) {
             (Some(rule), Some(member)) => rule.choose(rule.name_in(member).as_deref()),
             (None, Some(member)) => check_crs(member, 0..member.len(), declared)
                 .map(|()| declared)
-                .map_err(|error| error.problem),
+                .map_err(|error| Message::of_scan(&error, "")),
             (_, None) => Ok(declared),
         }
     }
@@ -86,7 +86,7 @@ impl ReadContext {
     ///
     /// # Errors
     /// Returns the problem if they differ, which happens if `crs` comes after the features.
-    pub(super) fn end(&self, facts: &CollectionFacts, used: BodyCrs) -> Result<(), String> {
+    pub(super) fn end(&self, facts: &CollectionFacts, used: BodyCrs) -> Result<(), Message> {
         self.notes.add_page(&self.name, &facts.page);
         let named_crs = self.crs(facts.crs.as_deref(), used);
         if named_crs == Ok(used) {
@@ -94,13 +94,13 @@ impl ReadContext {
         }
 
         let cause = match named_crs {
-            Err(problem) => Setting::split(&problem).0.to_owned(),
-            Ok(named_crs) => format!(
+            Err(problem) => problem.without_settings(),
+            Ok(named_crs) => message!(
                 "they are in {}; hint: publish them again with that system, or from a file",
                 named_crs.epsg()
             ),
         };
-        Err(Setting::Crs.after(format!(
+        Err(Setting::Crs.after(message!(
             "{} features were read as {} and are in the wrong place, because the crs follows them: {cause}",
             facts.page.features,
             used.epsg(),

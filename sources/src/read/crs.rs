@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, crs_name},
     reproject,
@@ -20,6 +20,8 @@ pub struct CrsRule {
     pub(crate) ignores_names: bool,
     /// Whether an EPSG code is accepted although geoclaim cannot transform its CRS.
     pub(crate) accepts_any_crs: bool,
+    /// Advice for an input in a CRS that is not supported.
+    pub(crate) conversion: &'static str,
 }
 
 impl CrsRule {
@@ -30,7 +32,18 @@ impl CrsRule {
             is_declared: declared != BodyCrs::Wgs84,
             ignores_names: declared == BodyCrs::IgnoredMember,
             accepts_any_crs: false,
+            conversion: "transform the file with ogr2ogr -t_srs EPSG:4326 FILE.geojson FILE",
         }
+    }
+
+    /// Replaces the advice for an unsupported CRS, for an input that is no GeoJSON file.
+    pub(crate) fn converted_by(self, conversion: &'static str) -> Self {
+        Self { conversion, ..self }
+    }
+
+    /// Adds the advice on how to convert the input.
+    pub(crate) fn with_conversion(self, cause: &str) -> Message {
+        message!("{cause}; hint: {}", self.conversion)
     }
 
     /// Adds what a user has said beside the CRS: that the names are wrong, or that it is WGS 84.
@@ -54,7 +67,7 @@ impl CrsRule {
 
     /// Returns the CRS of coordinates for which the input has this `name`, which can be a code or WKT.
     /// Fails if it contradicts a declared CRS, or if the CRS must be transformed and cannot be.
-    pub(crate) fn choose(self, name: Option<&str>) -> Result<BodyCrs, String> {
+    pub(crate) fn choose(self, name: Option<&str>) -> Result<BodyCrs, Message> {
         let name = match name {
             Some(name) if !self.ignores_names => name,
             _ => return Ok(self.declared),
@@ -72,7 +85,7 @@ impl CrsRule {
             if named_crs.is_ok_and(|named_crs| named_crs != self.declared) {
                 let short = format!("{name:.80}");
                 let declared = self.declared.epsg();
-                return Err(Setting::IgnoreCrs.after(format!(
+                return Err(Setting::IgnoreCrs.after(message!(
                     "crs {short:?} is not {declared}, the declared reference system; hint: declare none, or also ignore the one in the file"
                 )));
             }
@@ -86,10 +99,11 @@ impl CrsRule {
         }
         match reproject::named(name) {
             Ok(epsg) => Ok(epsg.map_or(BodyCrs::Wgs84, BodyCrs::Epsg)),
-            Err(cause) if named_crs.is_ok() => Err(with_conversion(&cause)),
-            Err(cause) => {
-                Err(Setting::Crs.after(format!("{}, or name its code", with_conversion(&cause))))
-            }
+            Err(cause) if named_crs.is_ok() => Err(self.with_conversion(&cause)),
+            Err(cause) => Err(Setting::Crs.after(message!(
+                "{}, or name its code",
+                self.with_conversion(&cause)
+            ))),
         }
     }
 }
@@ -108,9 +122,4 @@ fn code_of_wkt(wkt: &str) -> Option<String> {
         }
         last_code.clone()
     })
-}
-
-/// Adds the command that helps with a CRS that geoclaim cannot transform.
-pub fn with_conversion(cause: &str) -> String {
-    format!("{cause}; hint: transform the file with ogr2ogr -t_srs EPSG:4326 FILE.geojson FILE")
 }

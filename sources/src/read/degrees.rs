@@ -1,6 +1,6 @@
 //! Detects degrees that are read as the metres or feet of a projected CRS.
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, Position, ScanOptions, Visitor, scan},
     reproject,
@@ -40,7 +40,7 @@ pub(crate) fn judge(
     crs: &ReferenceSystem,
     rule: CrsRule,
     notes: &InputNotes,
-) -> Result<bool, String> {
+) -> Result<bool, Message> {
     // 0 stands for no coordinates, or only the origin, which proves nothing.
     if largest > 180.0 || largest == 0.0 {
         return Ok(largest > 180.0);
@@ -55,14 +55,18 @@ pub(crate) fn judge(
     if reproject::uses_origin(epsg)
         || (rule.accepts_any_crs && reproject::named(&epsg.to_string()).is_err())
     {
-        notes.add(NoteKind::LikeDegrees, epsg);
+        notes.add(NoteKind::LikeDegrees, epsg.to_string());
         return Ok(false);
     }
 
-    let problem = format!("the coordinates look like degrees, and are outside the area of {epsg}");
+    let problem = message!("the coordinates look like degrees, and are outside the area of {epsg}");
     Err(match rule.declared {
-        BodyCrs::Epsg(_) => Setting::Crs.after(problem + "; hint: declare no reference system"),
-        _ => Setting::IgnoreCrs.after(problem + "; hint: ignore the reference system of the file"),
+        BodyCrs::Epsg(_) => {
+            Setting::Crs.after(message!("{problem}; hint: declare no reference system"))
+        }
+        _ => Setting::IgnoreCrs.after(message!(
+            "{problem}; hint: ignore the reference system of the file"
+        )),
     })
 }
 

@@ -33,12 +33,12 @@ mod reader;
 mod window;
 
 use bytes::Bytes;
-use geoclaim_common::{Setting, Spool, limits, not_geojson};
+use geoclaim_common::{Message, Setting, Spool, ToMessage, limits, not_geojson};
 use geoclaim_geometry::geojson::{BodyCrs, ScanError, member};
 
 pub use accept::InputBody;
 pub use crs::CrsRule;
-pub use crs::with_conversion;
+
 pub use geoclaim_common::{InputNote, NoteKind};
 pub use notes::InputNotes;
 #[cfg(feature = "http")]
@@ -58,8 +58,9 @@ pub(crate) use {
 pub(crate) const NO_FEATURES: &[u8] = br#"{"type":"FeatureCollection","features":[]}"#;
 
 /// Cause of a panic in a library that reads a file.
-pub(crate) const DAMAGED: &str =
-    "it is damaged, or a value is out of range; hint: write the file again";
+pub(crate) fn damaged() -> Message {
+    message!("it is damaged, or a value is out of range; hint: write the file again")
+}
 
 /// Start of the line for a row that cannot become a feature. The cause and a brace follow.
 pub(crate) const UNREADABLE_ROW: &str = r#"{"unreadable":"#;
@@ -69,19 +70,19 @@ pub(crate) const FOR_THE_OWNER: &str =
     "ask the owner of the data to correct it, or leave out the row";
 
 /// Names the id of a row in its problem. The number of a row is hard to find, and can change.
-pub(crate) fn with_row_id(id: Option<String>, problem: String) -> String {
+pub(crate) fn with_row_id(id: Option<String>, problem: impl ToMessage) -> Message {
     match id {
-        Some(id) => format!("id {id:.80}: {problem}"),
-        None => problem,
+        Some(id) => message!("id {id:.80}: {problem}"),
+        None => problem.to_message(),
     }
 }
 
 /// Returns why a row is no feature, if the text of [`Source::open`](crate::source::Source::open) has such a row.
-pub fn first_unreadable_row(text: &[u8]) -> Option<String> {
+pub fn first_unreadable_row(text: &[u8]) -> Option<Message> {
     let mut lines = text.split(|byte| *byte == b'\n');
     let rest = lines.find_map(|line| line.strip_prefix(UNREADABLE_ROW.as_bytes()))?;
-    let cause = serde_json::from_slice(rest.strip_suffix(b"}").unwrap_or(rest));
-    Some(cause.unwrap_or_else(|_| DAMAGED.to_owned()))
+    let cause = Message::from_json(rest.strip_suffix(b"}").unwrap_or(rest));
+    Some(cause.unwrap_or_else(damaged))
 }
 
 /// Part of the input that becomes one body.
@@ -146,20 +147,21 @@ impl RawBody {
         if geometry.is_some_and(|geometry| geometry.start == error.at)
             && error.is_of_missing_member()
         {
-            problem += "; hint: write null for no geometry";
+            problem = message!("{problem}; hint: write null for no geometry");
         }
         ReadProblem::new(place, problem)
     }
 }
 
 /// Returns the problem of an error, with the advice that only a reader of files can give.
-fn problem_with_advice(error: &ScanError, place: SourceLocation) -> String {
-    let advice = if error.is_of_encoding() && place.line > 0 {
-        "; hint: if the file is in Latin-1, convert it with iconv -f CP1252 -t UTF-8 FILE > FILE.geojson"
-    } else {
-        ""
-    };
-    error.problem.clone() + advice
+fn problem_with_advice(error: &ScanError, place: SourceLocation) -> Message {
+    let problem = Message::of_scan(error, "");
+    if error.is_of_encoding() && place.line > 0 {
+        return message!(
+            "{problem}; hint: if the file is in Latin-1, convert it with iconv -f CP1252 -t UTF-8 FILE > FILE.geojson"
+        );
+    }
+    problem
 }
 
 /// Returns how many bytes the input may have without a feature, for a maximum size of a body.
@@ -168,15 +170,15 @@ pub(crate) fn max_gap_bytes(max_bytes: u64) -> u64 {
 }
 
 /// Returns the problem of a feature that is larger than a body may be.
-pub(crate) fn too_large(max_bytes: u64) -> String {
-    Setting::BodyBytes.after(format!(
+pub(crate) fn too_large(max_bytes: u64) -> Message {
+    Setting::BodyBytes.after(message!(
         "the body has more than {max_bytes} bytes, the maximum size of a body; hint: raise it"
     ))
 }
 
 /// Returns the problem of input that has no feature within [`max_gap_bytes`].
-pub(crate) fn without_feature(max_bytes: u64) -> String {
-    Setting::BodyBytes.after(format!(
+pub(crate) fn without_feature(max_bytes: u64) -> Message {
+    Setting::BodyBytes.after(message!(
         "a feature, or other text, has more than {max_bytes} bytes, the maximum size of a body; hint: check the input, or raise that size"
     ))
 }
@@ -235,7 +237,7 @@ pub struct ReadProblem {
     /// Location of the problem.
     pub place: SourceLocation,
     /// Description of the problem.
-    pub problem: String,
+    pub problem: Message,
     /// Whether the system could not read the source, or write a temporary file. Otherwise, the
     /// content is damaged or invalid.
     pub is_failure: bool,
@@ -243,10 +245,10 @@ pub struct ReadProblem {
 
 impl ReadProblem {
     /// Creates a problem of invalid content.
-    pub fn new(place: SourceLocation, problem: impl Into<String>) -> Self {
+    pub fn new(place: SourceLocation, problem: impl ToMessage) -> Self {
         Self {
             place,
-            problem: problem.into(),
+            problem: problem.to_message(),
             is_failure: false,
         }
     }

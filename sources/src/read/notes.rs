@@ -1,8 +1,8 @@
 //! Collects the notes about an input, and the facts that show a missing page.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{InputNote, NoteKind, Setting};
+use geoclaim_common::{InputNote, Message, NoteKind, Setting, ToMessage};
 use parking_lot::Mutex;
 
 use super::{
@@ -43,9 +43,9 @@ impl InputNotes {
     }
 
     /// Returns how to get the missing pages, if the URL or the headers of a download show them.
-    pub fn advice_for_pages(&self) -> Option<String> {
+    pub fn advice_for_pages(&self) -> Option<Message> {
         let advice = self.0.lock().responses.gap()?.advice;
-        Some(Setting::AcceptPage.after(format!(
+        Some(Setting::AcceptPage.after(message!(
             "{advice}; hint: if you want only these rows, accept the page"
         )))
     }
@@ -64,12 +64,12 @@ impl InputNotes {
     }
 
     /// Counts a case. Only the first one keeps its details.
-    pub fn add(&self, kind: NoteKind, detail: impl fmt::Display) {
+    pub fn add(&self, kind: NoteKind, detail: impl ToMessage) {
         let mut state = self.0.lock();
         let note = state
             .notes
             .entry(kind)
-            .or_insert_with(|| InputNote::uncounted(kind, detail.to_string()));
+            .or_insert_with(|| InputNote::uncounted(kind, detail.to_message()));
         note.count += 1;
     }
 

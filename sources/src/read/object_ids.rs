@@ -1,8 +1,7 @@
 //! Names the rows of a web service in messages. Its reader cannot correct a row, but can leave it out.
 
-use geoclaim_common::Setting;
-
 use super::SourceLocation;
+use geoclaim_common::Message;
 
 /// What the URL of a service needs to leave out a row.
 #[derive(Debug)]
@@ -37,18 +36,10 @@ pub(crate) struct ObjectIds {
 
 impl ObjectIds {
     /// Adds the object id and the advice to the problem of a row.
-    pub(crate) fn explain(&self, place: SourceLocation, problem: &str) -> Option<String> {
+    pub(crate) fn explain(&self, place: SourceLocation, problem: &Message) -> Option<Message> {
         let row = usize::try_from(place.offset).ok()?;
         let id = self.ids.get(row.checked_sub(1)?)?;
-        let (sentence, settings) = Setting::split(problem);
-        let text = format!(
-            "object id {id}: {sentence}; hint: {}",
-            self.exclusion.advice(*id)
-        );
-        Some(
-            settings
-                .into_iter()
-                .fold(text, |text, setting| setting.after(text)),
-        )
+        let advice = self.exclusion.advice(*id);
+        Some(message!("object id {id}: {problem}; hint: {advice}"))
     }
 }

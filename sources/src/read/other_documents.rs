@@ -1,5 +1,6 @@
 //! Recognises JSON that is not GeoJSON, so that the error says what it is.
 
+use geoclaim_common::Message;
 use serde_json::Value;
 
 /// Maximum length of the message of a server, in characters.
@@ -9,7 +10,7 @@ pub(super) const MESSAGE_CHARS: usize = 300;
 const START_BYTES: usize = 64 << 10;
 
 /// Returns the problem of Esri JSON, which looks like a collection, by the start of a document.
-pub(super) fn esri_problem(document: &[u8]) -> Option<String> {
+pub(super) fn esri_problem(document: &[u8]) -> Option<Message> {
     let start = &document[..document.len().min(START_BYTES)];
     let has = |text: &str| memchr::memmem::find(start, text.as_bytes()).is_some();
     let is_esri = has("\"esriGeometry") || has("\"attributes\"") && has("\"spatialReference\"");
@@ -21,15 +22,17 @@ pub(super) fn esri_problem(document: &[u8]) -> Option<String> {
         .and_then(|index| document[index..].splitn(2, |byte| *byte == b':').nth(1));
     // A converted file would no longer show that pages are missing.
     let problem = if value.is_some_and(|value| value.trim_ascii_start().starts_with(b"true")) {
-        "this is Esri JSON, and only one page of an answer; hint: download all pages with f=geojson"
+        message!(
+            "this is Esri JSON, and only one page of an answer; hint: download all pages with f=geojson"
+        )
     } else {
-        "this is Esri JSON, not GeoJSON; hint: convert it with ogr2ogr FILE.gpkg FILE"
+        message!("this is Esri JSON, not GeoJSON; hint: convert it with ogr2ogr FILE.gpkg FILE")
     };
     Some(problem.to_owned())
 }
 
 /// Returns what a rejected document is, and what to do; `None` if it is not recognised.
-pub(super) fn describe(body: &[u8]) -> Option<String> {
+pub(super) fn describe(body: &[u8]) -> Option<Message> {
     if let Some(problem) = esri_problem(body) {
         return Some(problem);
     }
@@ -41,8 +44,8 @@ pub(super) fn describe(body: &[u8]) -> Option<String> {
     }
 
     let message = message_of(&document["error"])?;
-    let message = geoclaim_common::message::escape_marks(&message.replace('\n', " "));
-    Some(format!(
+    let message = &message.replace('\n', " ");
+    Some(message!(
         "this is an error of a server, not GeoJSON: {message}; hint: download the file again"
     ))
 }

@@ -2,7 +2,7 @@
 
 use std::{fs::File, io::Read as _, path::Path};
 
-use geoclaim_common::platform::peek;
+use geoclaim_common::{Message, platform::peek};
 
 use super::other_documents::MESSAGE_CHARS;
 
@@ -154,22 +154,22 @@ impl OtherFormat {
     }
 
     /// Returns what the input is, and what to do. `file` is its name for a shell.
-    pub(crate) fn refusal(self, start: &[u8], file: &str) -> String {
+    pub(crate) fn refusal(self, start: &[u8], file: &str) -> Message {
         let name = self.name;
         match self.remedy {
             Command(command) => {
-                format!(
+                message!(
                     "it is a {name}; hint: convert it first:\n  {}",
                     command.replace("{}", file)
                 )
             }
-            Download => format!(
+            Download => message!(
                 "it is a {name}: {:?}; hint: check the download",
                 words_of(start)
             ),
-            Csv => format!("it is a {name}; hint: read it as a file"),
+            Csv => message!("it is a {name}; hint: read it as a file"),
             Gdal | Parquet | Zip => {
-                format!(
+                message!(
                     "it is a {name}, which cannot be read from a pipe, or through gzip or zstd; hint: save it as a plain file, and name that file"
                 )
             }

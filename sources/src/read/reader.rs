@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{Setting, limits, not_geojson};
+use geoclaim_common::{ToMessage, limits, not_geojson};
 use geoclaim_geometry::geojson::BodyCrs;
 use memchr::memmem::Finder;
 
@@ -383,7 +383,7 @@ impl<R: io::Read> Reader<R> {
         }
     }
 
-    fn problem(&self, problem: &str) -> ReadProblem {
+    fn problem(&self, problem: impl ToMessage) -> ReadProblem {
         ReadProblem::new(self.place(), problem)
     }
 }
@@ -419,12 +419,10 @@ impl<R: io::Read> Iterator for Reader<R> {
                 let is_in_collection = matches!(self.state, ReaderState::Collection(_));
                 // At the end of the input, nothing is left unread.
                 if is_in_collection && matches!(self.window.peek(0), Ok(Some(_))) {
-                    // The names of the settings must stay at the end of the message.
-                    let (text, settings) = Setting::split(&problem.problem);
-                    let text = format!("{text}; the rest of this collection is not read");
-                    problem.problem = settings
-                        .into_iter()
-                        .fold(text, |text, setting| setting.after(text));
+                    problem.problem = message!(
+                        "{}; the rest of this collection is not read",
+                        problem.problem
+                    );
                 }
                 self.skip(problem);
                 self.state = ReaderState::Ended;

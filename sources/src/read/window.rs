@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use geoclaim_common::Spool;
+use geoclaim_common::{Spool, ToMessage};
 
 use super::{
     ReadProblem, SourceLocation,
@@ -48,12 +48,12 @@ impl<R: io::Read> Window<R> {
         }
     }
 
-    pub(super) fn problem(&self, problem: impl Into<String>) -> ReadProblem {
+    pub(super) fn problem(&self, problem: impl ToMessage) -> ReadProblem {
         ReadProblem::new(self.place(), problem)
     }
 
     /// Creates a problem that is located `ahead` bytes after the next byte.
-    pub(super) fn problem_at(&self, ahead: usize, problem: impl Into<String>) -> ReadProblem {
+    pub(super) fn problem_at(&self, ahead: usize, problem: impl ToMessage) -> ReadProblem {
         let passed = &self.available()[..ahead.min(self.available().len())];
         ReadProblem::new(location_after(self.place(), passed), problem)
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use geoclaim_common::{Digest, Fault, FaultKind, limits};
+use geoclaim_common::{Digest, Fault, FaultKind, Message, limits};
 use geoclaim_geometry::{
     geojson::{BodyCrs, Epsg, member, scalar_text},
     reproject,
@@ -21,9 +21,8 @@ use super::{InputRun, OpenedText, Opening, Source, column_filter::ColumnFilter};
 use crate::{
     identity::{IdRule, number_id},
     read::{
-        CrsRule, DAMAGED, InputBody, InputNotes, NoteKind, RawBody, ReadContext, ReadOptions,
-        ReadProblem, Reader, Reopen, SourceLocation, UNREADABLE_ROW, degrees, first_unreadable_row,
-        with_conversion,
+        CrsRule, InputBody, InputNotes, NoteKind, RawBody, ReadContext, ReadOptions, ReadProblem,
+        Reader, Reopen, SourceLocation, UNREADABLE_ROW, damaged, degrees, first_unreadable_row,
     },
     table::{DatabaseInput, TableFacts, TypedBatch, TypedBatches},
 };
@@ -78,6 +77,9 @@ impl Source {
     ) -> SourceBodies {
         let mut rule = CrsRule::of(options.crs).overruled(self.ignores_crs, self.declares_wgs84);
         rule.accepts_any_crs = self.run.takes_any_system;
+        if self.is_record {
+            rule = rule.converted_by("transform the features to WGS 84 in their producer");
+        }
         let mut bodies = SourceBodies::unopened(&self, rule, notes);
         let mut opening = self.opening(
             notes.clone(),
@@ -104,7 +106,7 @@ impl Source {
                     .unreadable_source
                     .get_or_insert(bodies.name.clone());
                 self.run.columns.state().is_partial = true;
-                let problem = format!("cannot open the source: {error}");
+                let problem = message!("cannot open the source: {error}");
                 bodies.final_problem = Some(ReadProblem {
                     is_failure: fault_kind(&error) == Some(FaultKind::Unavailable),
                     ..ReadProblem::new(Default::default(), problem)
@@ -117,7 +119,7 @@ impl Source {
 
 /// Turns a panic into an error. Libraries can panic in a damaged file.
 pub(super) fn catch_panic<T>(read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| Err(io::Error::other(DAMAGED)))
+    catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| Err(io::Error::other(damaged())))
 }
 
 /// Returns the kind of the [`Fault`] that an I/O error wraps, if it wraps one.
@@ -134,7 +136,7 @@ impl Iterator for SourceBodies {
         };
         let Ok(item) = catch_unwind(AssertUnwindSafe(|| reader.next())) else {
             self.reader = None;
-            let problem = format!("cannot read the rest of the source: {DAMAGED}");
+            let problem = message!("cannot read the rest of the source: {}", damaged());
             return Some(Err(ReadProblem::new(Default::default(), problem)));
         };
 
@@ -187,7 +189,7 @@ impl SourceBodies {
             && !self.rule.accepts_any_crs
         {
             reproject::named(&epsg.to_string())
-                .map_err(|cause| io::Error::other(with_conversion(&cause)))?;
+                .map_err(|cause| io::Error::other(self.rule.with_conversion(&cause)))?;
         }
         let given = source.choice.take().unwrap_or_default();
         let mut filter =
@@ -225,7 +227,7 @@ impl SourceBodies {
         let Some(filter) = &self.filter else {
             return;
         };
-        let in_source = |problem| format!("{}: {problem}", self.name);
+        let in_source = |problem: Message| message!("{}: {problem}", self.name);
         let names = filter.check_names().map_err(in_source);
         if let Err(problem) = &names {
             self.notes.add(NoteKind::UnknownColumn, problem);
@@ -281,7 +283,7 @@ impl SourceBodies {
             .and_then(|table| table.key.object_ids.clone());
 
         degrees_check.map_err(|problem| ReadProblem {
-            problem: body.with_id(problem.problem),
+            problem: body.with_id(problem.problem).into(),
             ..problem
         })?;
         Ok(body)
@@ -415,7 +417,7 @@ impl SourceBodies {
 
     /// Records an id, and fails if a layer of the run has used it as a row number. Calls `id` only
     /// if such a collision is possible.
-    fn add_id(&self, id: impl FnOnce() -> Option<String>) -> Result<(), String> {
+    fn add_id(&self, id: impl FnOnce() -> Option<String>) -> Result<(), Message> {
         let is_numbered = self.table.as_ref().is_some_and(|table| table.is_numbered);
         if !self.is_beside_layers || is_numbered || self.run.has_other_ids() {
             return Ok(());
@@ -435,7 +437,7 @@ impl SourceBodies {
             self.invalid_in_a_row + 1
         };
         if self.invalid_in_a_row >= limits::STRANGERS_IN_A_ROW {
-            let problem = format!(
+            let problem = message!(
                 "cannot read the rest of the source: {} values in a row are no features; hint: check that it is GeoJSON",
                 self.invalid_in_a_row
             );

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, sync::Arc};
 
 use geoclaim_common::{
-    Setting,
+    Message, Setting,
     columns::{ColumnChoice, USUAL_MEMBERS, has_name},
     values::members,
 };
@@ -58,8 +58,8 @@ fn is_private_id(choice: &ColumnChoice, name: &str) -> bool {
 }
 
 /// Returns the problem of ids that are the values of withheld columns.
-fn private_ids(columns: &[String]) -> String {
-    Setting::IdColumns.after(format!(
+fn private_ids(columns: &[String]) -> Message {
+    Setting::IdColumns.after(message!(
         "the ids are the values of {columns:?}, which the choice of columns leaves out; hint: take other ids, or, if the key is public, name it among the columns to publish"
     ))
 }
@@ -75,14 +75,16 @@ impl ColumnFilter {
         run: &InputRun,
         mut given: ColumnChoice,
         unit: EventUnit,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, Message> {
         let mut choice = run.columns.choice(false);
         choice.add(&given);
         if !choice.is_limited() {
             return Ok(None);
         }
         if unit == EventUnit::Body {
-            let problem = "a whole document keeps its bytes; hint: publish its features, or all their columns";
+            let problem = message!(
+                "a whole document keeps its bytes; hint: publish its features, or all their columns"
+            );
             return Err(Setting::Columns.after(problem));
         }
 
@@ -93,7 +95,7 @@ impl ColumnFilter {
         let time = events.time.as_ref().map(|name| (name, "event times"));
         for (name, role) in ids.chain([version, event_id, time].into_iter().flatten()) {
             if choice.dropped.contains(name) {
-                let problem = format!("the column {name:?} has the {role}; hint: do not drop it");
+                let problem = message!("the column {name:?} has the {role}; hint: do not drop it");
                 return Err(Setting::DropColumns.after(problem));
             }
             choice.required.push(name.clone());
@@ -120,7 +122,7 @@ impl ColumnFilter {
 
     /// Checks the columns and the key of a table. If other ids replace a withheld key, the rows
     /// lose their member `id`, which would publish its values.
-    pub(super) fn check_table(&mut self, table: &mut TableFacts) -> Result<(), String> {
+    pub(super) fn check_table(&mut self, table: &mut TableFacts) -> Result<(), Message> {
         let mut ledger = self.run.columns.state();
         for name in table.property_names() {
             ledger.observe(name, &self.choice);
@@ -161,7 +163,7 @@ impl ColumnFilter {
     pub(super) fn check_file(
         &mut self,
         features: impl Iterator<Item = RawBody>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         for (index, raw) in features.enumerate() {
             let lacks_names = self
                 .given
@@ -178,15 +180,15 @@ impl ColumnFilter {
     }
 
     /// Fails if the features so far lack a column that the user has named.
-    pub(super) fn check_names(&self) -> Result<(), String> {
+    pub(super) fn check_names(&self) -> Result<(), Message> {
         self.run.columns.state().check(&self.given)
     }
 
     /// Fails if the ids of a stream repeat a withheld property. A push checks that itself.
-    pub(super) fn check_ids(&self) -> Result<(), String> {
+    pub(super) fn check_ids(&self) -> Result<(), Message> {
         let copied = self.copied_properties();
         if self.run.is_stream && !self.run.has_other_ids() && !copied.is_empty() {
-            return Err(private_ids(&copied));
+            return Err(private_ids(&copied).into());
         }
         Ok(())
     }
@@ -195,12 +197,12 @@ impl ColumnFilter {
     ///
     /// # Errors
     /// Returns the problem if one of them is withheld.
-    pub fn check_key(&self, mut columns: Vec<String>) -> Result<(), String> {
+    pub fn check_key(&self, mut columns: Vec<String>) -> Result<(), Message> {
         columns.retain(|name| !self.choice.has(name) && is_private_id(&self.choice, name));
         if columns.is_empty() {
             return Ok(());
         }
-        Err(private_ids(&columns))
+        Err(private_ids(&columns).into())
     }
 
     /// Returns the withheld properties that the members `id` repeat, although they must not.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use geoclaim_common::{Fault, Setting, columns::ColumnChoice, schema::DatabaseColumn};
+use geoclaim_common::{Fault, Message, Setting, columns::ColumnChoice, schema::DatabaseColumn};
 use parking_lot::{Mutex, MutexGuard};
 
 /// Maximum number of column names that a run records.
@@ -42,7 +42,7 @@ pub(super) struct LedgerState {
     /// Whether a source could not be opened, so that its columns are unknown.
     pub(super) is_partial: bool,
     /// What has shown only while the features were read, and refuses a whole input.
-    pub(super) refusal: Option<String>,
+    pub(super) refusal: Option<Message>,
 }
 
 impl ColumnLedger {
@@ -109,7 +109,7 @@ impl ColumnLedger {
     }
 
     /// Returns why a whole input must not be published, after it was read.
-    pub fn refusal(&self) -> Option<String> {
+    pub fn refusal(&self) -> Option<Message> {
         self.state().refusal.clone()
     }
 
@@ -149,7 +149,9 @@ impl LedgerState {
         if self.seen.len() < RECORDED || choice.names().any(|named| named == name) {
             self.seen.insert(name.to_owned());
         } else if choice.kept.is_none() && choice.published.is_none() {
-            let problem = "the input: it has more than 10,000 properties, which are too many to remember; hint: list the public ones";
+            let problem = message!(
+                "the input: it has more than 10,000 properties, which are too many to remember; hint: list the public ones"
+            );
             self.refusal = Some(Setting::Columns.after(problem));
         }
     }
@@ -161,7 +163,7 @@ impl LedgerState {
 
     /// Fails if the input has had columns, but not one that the user has named. A typing error
     /// would otherwise empty a column in all copies, or publish one that should stay private.
-    pub(super) fn check(&self, given: &ColumnChoice) -> Result<(), String> {
+    pub(super) fn check(&self, given: &ColumnChoice) -> Result<(), Message> {
         match given.names().find(|name| self.lacks(name)) {
             Some(name) if !self.seen.is_empty() => {
                 let columns: Vec<_> = self.seen.iter().take(LISTED).collect();
@@ -170,7 +172,7 @@ impl LedgerState {
                 } else {
                     Setting::Columns
                 };
-                Err(setting.after(format!(
+                Err(setting.after(message!(
                     "it has no column {name:?}, but {columns:?}; hint: correct the name"
                 )))
             }

@@ -1,6 +1,6 @@
 //! Names of databases: URLs, and the `PG:` strings of GDAL. Both can have a password.
 
-use geoclaim_common::text::libpq_pairs;
+use geoclaim_common::{Message, text::libpq_pairs};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Returns whether an input is a database, and no file.
@@ -48,7 +48,7 @@ pub(super) struct DatabaseName {
 
 impl DatabaseName {
     /// Parses an input for which [`is_database`] holds. An error never repeats a part of it.
-    pub(super) fn parse(input: &str) -> Result<Self, String> {
+    pub(super) fn parse(input: &str) -> Result<Self, Message> {
         let input = match input.split_once(':') {
             Some((prefix, rest)) if prefix.eq_ignore_ascii_case("PG") => rest,
             _ => input,
@@ -82,10 +82,10 @@ impl DatabaseName {
 
     /// Converts libpq parameters such as `host=db dbname=gis` to a URL. Takes out those with which
     /// GDAL names the schema and the table.
-    fn parse_pairs(pairs: &str) -> Result<Self, String> {
-        let pairs = libpq_pairs(pairs).ok_or(
-            "the PG: string is not a list of NAME=VALUE; hint: use postgres://USER@HOST/DATABASE",
-        )?;
+    fn parse_pairs(pairs: &str) -> Result<Self, Message> {
+        let pairs = libpq_pairs(pairs).ok_or(message!(
+            "the PG: string is not a list of NAME=VALUE; hint: use postgres://USER@HOST/DATABASE"
+        ))?;
 
         let mut parameters = Vec::new();
         let mut schema = None;
@@ -141,8 +141,9 @@ mod tests {
             "PG:password=my secret host=h",
         ] {
             assert!(is_database(input), "{input}");
-            let shown = DatabaseName::parse(input).map_or_else(|error| error, |name| name.shown);
-            assert!(!shown.contains("secret"), "{shown}");
+            let shown = DatabaseName::parse(input)
+                .map_or_else(|error| error.to_string(), |name| name.shown);
+            assert!(!shown.to_string().contains("secret"), "{shown}");
         }
 
         let name = DatabaseName::parse("PG:host=h password='a b&' dbname=d tables=s.t(g)").unwrap();

@@ -3,13 +3,13 @@
 use std::io::{self, BufRead as _, BufReader, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 
 /// Size of the text that is converted at once, in bytes.
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Returns the encoding with a name such as `windows-1252` or `Shift_JIS`.
-pub(super) fn encoding_named(name: &str) -> Result<&'static Encoding, String> {
+pub(super) fn encoding_named(name: &str) -> Result<&'static Encoding, Message> {
     let label = match &*name.to_lowercase() {
         "latin-1" => "latin1",
         "macroman" | "mac-roman" => "macintosh",
@@ -20,7 +20,7 @@ pub(super) fn encoding_named(name: &str) -> Result<&'static Encoding, String> {
     };
     Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(|| {
         let problem =
-            format!("the encoding {name:?} is unknown; hint: name one such as windows-1252");
+            message!("the encoding {name:?} is unknown; hint: name one such as windows-1252");
         Setting::InputEncoding.after(problem)
     })
 }
@@ -78,7 +78,7 @@ impl<R: Read> Read for DecodedText<R> {
                 decoder.decode_to_utf8_without_replacement(bytes, &mut piece, is_end);
             if matches!(result, DecoderResult::Malformed(..)) {
                 let name = decoder.encoding().name();
-                let problem = format!(
+                let problem = message!(
                     "it is not valid {name}; hint: check that it is whole, or name its encoding"
                 );
                 return Err(io::Error::other(Setting::InputEncoding.after(problem)));

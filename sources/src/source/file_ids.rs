@@ -1,6 +1,6 @@
 //! Decides whether the ids in a file of upserts or deletions are those of their table.
 
-use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_common::{Fault, FaultKind, Message, Setting};
 
 use super::IdColumns;
 use crate::{identity::IdRule, table::SourceKey};
@@ -62,7 +62,7 @@ impl FileIds {
     pub fn check_named(&self, columns: &[String]) -> Result<(), Fault> {
         let named = columns.join(",");
         if matches!(self.place, IdPlace::Columns | IdPlace::RowKey) && !self.is_named_like(&named) {
-            let detail = format!(
+            let detail = message!(
                 "cannot read the deleted ids in {}: it has no column {named:?}; hint: name the column that has the ids",
                 self.file
             );
@@ -113,7 +113,7 @@ impl FileIds {
         } else {
             format!("which is not named like the key {key:?}")
         };
-        let detail = format!(
+        let detail = message!(
             "cannot push the changes: the ids of {} come from its {noun} \"{name:.80}\", {doubt}; nothing was sent; hint: {}",
             self.file,
             self.advice(noun, &alternative)
@@ -138,9 +138,9 @@ impl FileIds {
     }
 
     /// Returns how to confirm the ids, or to name others. `noun` says what has them.
-    fn advice(&self, noun: &str, alternative: &str) -> String {
+    fn advice(&self, noun: &str, alternative: &str) -> Message {
         let name = &self.name;
-        let advice = Setting::IdColumns.after(format!(
+        let advice = Setting::IdColumns.after(message!(
             "if these are the ids of the table, name the {noun} \"{name:.80}\"; otherwise {alternative}name a column that has them"
         ));
         if matches!(self.place, IdPlace::Members(_)) {

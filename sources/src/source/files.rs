@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim_common::{Fault, Setting, limits};
+use geoclaim_common::{Fault, Message, Setting, ToMessage, limits};
 
 use super::{
     Opening, Source,
@@ -19,8 +19,8 @@ use super::{
 use crate::read::{OtherFormat, Remedy, file_start};
 
 /// Returns the error for a file that cannot be read.
-pub(super) fn file_error(path: &Path, cause: String) -> Fault {
-    Fault::configuration(format!("cannot read {}: {cause}", path.display())).with_quoted_cause()
+pub(super) fn file_error(path: &Path, cause: impl ToMessage) -> Fault {
+    Fault::configuration(message!("cannot read {}: {cause}", path.display())).with_quoted_cause()
 }
 
 /// Extensions of the files in a folder that are tables, or have some.
@@ -55,7 +55,7 @@ pub(super) fn expand_pattern(path: &Path) -> Result<Vec<PathBuf>, Fault> {
     if paths.is_empty() {
         return Err(file_error(
             path,
-            "no file matches; hint: check the path".to_owned(),
+            message!("no file matches; hint: check the path"),
         ));
     }
     Ok(paths)
@@ -102,16 +102,17 @@ pub(super) fn display_name(path: &Path) -> String {
 }
 
 /// Returns the error for an input that can be a database, whose password it must not show.
-pub(super) fn unreadable(input: &Path, cause: impl std::fmt::Display) -> Fault {
-    Fault::configuration(format!("cannot read {}: {cause}", display_name(input)))
+pub(super) fn unreadable(input: &Path, cause: impl ToMessage) -> Fault {
+    Fault::configuration(message!("cannot read {}: {cause}", display_name(input)))
         .with_quoted_cause()
 }
 
 fn database_source(input: &str, options: &FileOptions) -> Result<Source, Fault> {
-    let cannot = |cause: String| unreadable(input.as_ref(), cause);
+    let cannot = |cause: Message| unreadable(input.as_ref(), cause);
     let name = DatabaseName::parse(input).map_err(cannot)?;
     if options.within.is_some() {
-        let problem = "a box selects only from GeoParquet files; hint: select with a query";
+        let problem =
+            message!("a box selects only from GeoParquet files; hint: select with a query");
         return Err(cannot(Setting::Sql.after(problem)));
     }
 
@@ -120,23 +121,23 @@ fn database_source(input: &str, options: &FileOptions) -> Result<Source, Fault> 
     #[cfg(not(feature = "postgis"))]
     {
         drop(name);
-        let problem = "it is a database; hint: build with the Cargo feature postgis";
+        let problem = message!("it is a database; hint: build with the Cargo feature postgis");
         Err(cannot(Setting::CargoFeatures.after(problem)))
     }
 }
 
 /// Returns the paths that match a pattern, in the order of their names. Leaves out hidden ones, and
 /// those like `_SUCCESS`.
-fn glob_paths(pattern: &str) -> Result<Vec<PathBuf>, String> {
+fn glob_paths(pattern: &str) -> Result<Vec<PathBuf>, Message> {
     let options = glob::MatchOptions {
         case_sensitive: geoclaim_common::platform::MATCHES_CASE,
         require_literal_leading_dot: true,
         ..glob::MatchOptions::new()
     };
     let mut paths = glob::glob_with(pattern, options)
-        .map_err(|error| format!("{error}; hint: check the path"))?
+        .map_err(|error| message!("{error}; hint: check the path"))?
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| message!("{error}"))?;
 
     for name in paths.iter().flat_map(|path| path.iter()) {
         let name = name.to_string_lossy();
@@ -154,7 +155,7 @@ fn glob_paths(pattern: &str) -> Result<Vec<PathBuf>, String> {
 
 /// Returns the files of a directory that is one Parquet dataset, with those in its subfolders.
 /// Fails if it has a file in another format.
-fn files_of_dataset(directory: &Path) -> Result<Vec<PathBuf>, String> {
+fn files_of_dataset(directory: &Path) -> Result<Vec<PathBuf>, Message> {
     /// Number of files that are listed to give advice. The directory can be a whole disk.
     const SAMPLE: usize = 1_000;
 
@@ -171,7 +172,7 @@ fn files_of_dataset(directory: &Path) -> Result<Vec<PathBuf>, String> {
             Ok(entries) => entries,
             // The directory is refused anyway, and the search only serves the hint.
             Err(_) if first_non_parquet.is_some() => continue,
-            Err(error) => return Err(format!("{}: {error}", folder.display())),
+            Err(error) => return Err(message!("{}: {error}", folder.display())),
         };
         entries.sort_by_key(std::fs::DirEntry::file_name);
 
@@ -196,10 +197,10 @@ fn files_of_dataset(directory: &Path) -> Result<Vec<PathBuf>, String> {
 
     match first_non_parquet {
         None if files.is_empty() => {
-            Err("the directory has no files; hint: check the path".to_owned())
+            Err(message!("the directory has no files; hint: check the path"))
         }
         None => Ok(files),
-        Some(other) => Err(format!(
+        Some(other) => Err(message!(
             "it is a directory, and {} is no Parquet file; hint: name its files, such as {}",
             other.display(),
             shell_word(&directory.join(suggested_pattern(&files)))
@@ -266,15 +267,17 @@ pub(super) fn source_in_run(
 }
 
 /// Returns the source of one file, with the reader for its format, or why it cannot be read.
-pub(super) fn source_of_file(path: &Path, options: &FileOptions) -> Result<Source, String> {
+pub(super) fn source_of_file(path: &Path, options: &FileOptions) -> Result<Source, Message> {
     if let Some(input) = path.to_str()
         && is_database(input)
         && !path.exists()
     {
-        return database_source(input, options).map_err(|fault| fault.detail);
+        return database_source(input, options).map_err(|fault| fault.message);
     }
     if options.sql.is_some() {
-        return Err(Setting::Sql.after("a query reads only from a database; hint: leave it out"));
+        return Err(Setting::Sql.after(message!(
+            "a query reads only from a database; hint: leave it out"
+        )));
     }
 
     let (file, layer) = split_layer(path);
@@ -287,9 +290,9 @@ pub(super) fn source_of_file(path: &Path, options: &FileOptions) -> Result<Sourc
     let format = format_of(file);
     let remedy = format.map(|format| format.remedy);
     if options.within.is_some() && remedy != Some(Remedy::Parquet) {
-        return Err(
-            Setting::Within.after("a box selects only from GeoParquet files; hint: leave it out")
-        );
+        return Err(Setting::Within.after(message!(
+            "a box selects only from GeoParquet files; hint: leave it out"
+        )));
     }
 
     let Some(format) = format else {
@@ -297,13 +300,13 @@ pub(super) fn source_of_file(path: &Path, options: &FileOptions) -> Result<Sourc
     };
     match format.remedy {
         Remedy::Parquet if cfg!(feature = "parquet") => Ok(Source::parquet(file, options.within)),
-        Remedy::Parquet => Err(without_parquet()),
+        Remedy::Parquet => Err(without_parquet().into()),
         Remedy::Zip => zip::source(name, file, options),
         Remedy::Csv => {
             // A wrong layout must show now, before a topic is created.
             let text = File::open(file)
                 .and_then(|bytes| text::open_as_utf8(bytes, options, limits::BODY_BYTES))
-                .map_err(|error| error.to_string())?;
+                .map_err(|error| message!("{error}"))?;
             let likely_column = "id";
             CsvLayout::detect(text, options, likely_column)?;
             Ok(text_source(name, file.to_owned(), options))
@@ -323,13 +326,13 @@ pub(super) fn source_of_file(path: &Path, options: &FileOptions) -> Result<Sourc
 }
 
 /// Checks that a file exists, is the main file of its dataset, and has the companion that it needs.
-fn check_files(file: &Path) -> Result<(), String> {
+fn check_files(file: &Path) -> Result<(), Message> {
     if !file.exists() {
-        return Err("no such file; hint: check the path".to_owned());
+        return Err(message!("no such file; hint: check the path"));
     }
     if ["dbf", "shx", "prj", "cpg"].contains(&&*extension(file)) {
         let main = shell_word(&file.with_extension("shp"));
-        return Err(format!(
+        return Err(message!(
             "it is a part of a Shapefile; hint: name only {main}"
         ));
     }
@@ -338,7 +341,7 @@ fn check_files(file: &Path) -> Result<(), String> {
             .iter()
             .any(|end| file.with_extension(end).exists())
     {
-        return Err("its .mid file is missing; hint: copy that too".to_owned());
+        return Err(message!("its .mid file is missing; hint: copy that too"));
     }
     Ok(())
 }
@@ -382,6 +385,8 @@ fn is_geodatabase(path: &Path) -> bool {
     extension(path) == "gdb" && path.is_dir()
 }
 
-pub(super) fn without_parquet() -> String {
-    Setting::CargoFeatures.after("it is a Parquet file; hint: build with the Cargo feature parquet")
+pub(super) fn without_parquet() -> Message {
+    Setting::CargoFeatures.after(message!(
+        "it is a Parquet file; hint: build with the Cargo feature parquet"
+    ))
 }

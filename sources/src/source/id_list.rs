@@ -107,7 +107,7 @@ impl IdReader<'_> {
                 .take(40)
                 .map(|name| format!("{name:.80}"))
                 .collect();
-            return Err(io::Error::other(format!(
+            return Err(io::Error::other(message!(
                 "it has the columns {names:?}, and none is known to have the ids; hint: give it {wanted}, with no line above the header"
             )));
         };
@@ -136,10 +136,10 @@ impl IdReader<'_> {
         let max_bytes = limits::FEATURE_ID_BYTES;
         let id = values
             .ok_or_else(|| {
-                format!("it has no valid id of 1 to {max_bytes} bytes; hint: correct or remove it")
+                message!("it has no valid id of 1 to {max_bytes} bytes; hint: correct or remove it")
             })
             .and_then(|values| self.table.id_of(&values))
-            .map_err(|cause| io::Error::other(format!("{unit} {number}: {cause}")))?;
+            .map_err(|cause| io::Error::other(message!("{unit} {number}: {cause}")))?;
         self.origin.add(&id);
         Ok((self.take)(id))
     }
@@ -221,14 +221,16 @@ impl IdReader<'_> {
             [_, _, ..]
                 if self.find(&cells).is_some() || cells.iter().any(|cell| self.table.has(cell)) =>
             {
-                "is a header; hint: remove the lines above it"
+                message!("is a header; hint: remove the lines above it")
             }
             [_, .., ""] => {
-                "ends with a separator; hint: remove that, or if it is part of the id, give a table with a second column"
+                message!(
+                    "ends with a separator; hint: remove that, or if it is part of the id, give a table with a second column"
+                )
             }
             _ => return Ok(()),
         };
-        Err(io::Error::other(format!("line {line} {problem}")))
+        Err(io::Error::other(message!("line {line} {problem}")))
     }
 
     /// Reads the ids from CSV with a header, or from a text with one id in each line.
@@ -244,9 +246,9 @@ impl IdReader<'_> {
             .unwrap_or_default()
             .trim_end();
         if is_other_format(first_line) {
-            return Err(io::Error::other(
-                "it is no list of ids; hint: give CSV, Parquet, or a text with one id in each line",
-            ));
+            return Err(io::Error::other(message!(
+                "it is no list of ids; hint: give CSV, Parquet, or a text with one id in each line"
+            )));
         }
 
         let (separator, names) = self
@@ -281,13 +283,13 @@ impl IdReader<'_> {
             let read = reader.read_record(&mut record);
             let line = record.position().map_or(0, csv::Position::line);
             if reader.get_ref().limit() == 0 {
-                return Err(io::Error::other(format!(
+                return Err(io::Error::other(message!(
                     "line {line} has more than {max_bytes} bytes; hint: check its quotes, and give only one id in each line"
                 )));
             }
             reader.get_mut().set_limit(max_bytes);
-            let has_record =
-                read.map_err(|error| io::Error::other(format!("{error}; hint: save it as UTF-8")))?;
+            let has_record = read
+                .map_err(|error| io::Error::other(message!("{error}; hint: save it as UTF-8")))?;
             if !has_record {
                 return Ok(());
             }
@@ -363,7 +365,7 @@ impl Source {
 
         let origin = list.origin;
         if let Err(error) = read {
-            let detail = format!("cannot read the deleted ids in {}: {error}", opening.name);
+            let detail = message!("cannot read the deleted ids in {}: {error}", opening.name);
             return Err(
                 Fault::new(fault_kind(&error).unwrap_or(FaultKind::Malformed), detail)
                     .caused_by(&error),

@@ -1,7 +1,10 @@
 //! Makes an id from the values of a key, which can have other types than its columns.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use geoclaim_common::values::{Cell, CellType, JsonWriter, Spelling, TimeKind};
+use geoclaim_common::{
+    Message,
+    values::{Cell, CellType, JsonWriter, Spelling, TimeKind},
+};
 
 use crate::identity::{joined_id, number_id};
 
@@ -144,13 +147,13 @@ fn to_fractional<'a>(value: Cell<'a>, kind: &CellType) -> Option<Cell<'a>> {
 }
 
 /// Returns a value in the type of its column, as JSON. The error says why that is impossible.
-fn to_typed_json(value: &Cell<'_>, kind: &CellType) -> Result<String, String> {
+fn to_typed_json(value: &Cell<'_>, kind: &CellType) -> Result<String, Message> {
     let is_number = matches!(
         value,
         Cell::Whole(_) | Cell::Single(_) | Cell::Real(_) | Cell::Decimal(_)
     );
     if is_number && matches!(kind, CellType::Text | CellType::Json) {
-        return Err(format!(
+        return Err(message!(
             "{} is a number, but the key has texts, which can differ in leading zeros; hint: give the ids as text",
             shown(value)
         ));
@@ -158,11 +161,11 @@ fn to_typed_json(value: &Cell<'_>, kind: &CellType) -> Result<String, String> {
 
     let Some(converted) = convert_to_key_type(value.clone(), kind) else {
         let wanted = if is_integer(kind) {
-            "integers; hint: write each with all its digits, and nothing else".to_owned()
+            message!("integers; hint: write each with all its digits, and nothing else")
         } else {
-            format!("values of the type {kind}; hint: correct it")
+            message!("values of the type {kind}; hint: correct it")
         };
-        return Err(format!(
+        return Err(message!(
             "{} does not fit the key, which has {wanted}",
             shown(value)
         ));
@@ -196,7 +199,7 @@ impl IdColumns {
     ///
     /// # Errors
     /// Returns why they are no id of the table.
-    pub fn id_of(&self, values: &[Cell<'_>]) -> Result<String, String> {
+    pub fn id_of(&self, values: &[Cell<'_>]) -> Result<String, Message> {
         match (values, self.kinds.len()) {
             // One text can be a whole composite id: its parts are escaped, and joined by `/`.
             ([Cell::Text(id)], 2..) if id.contains('/') => {
@@ -215,7 +218,7 @@ impl IdColumns {
         }
 
         if values.len() != self.kinds.len() {
-            return Err(format!(
+            return Err(message!(
                 "the key has {} columns {:?}, and the id has a value for {}; hint: give each column, or join their values with \"/\"",
                 self.kinds.len(),
                 self.key,
@@ -231,6 +234,6 @@ impl IdColumns {
                 _ => to_typed_json(value, kind),
             })
             .collect();
-        joined_id(&parts?).ok_or_else(|| "it is no valid id; hint: correct or remove it".to_owned())
+        joined_id(&parts?).ok_or_else(|| message!("it is no valid id; hint: correct or remove it"))
     }
 }

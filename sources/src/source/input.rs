@@ -28,6 +28,8 @@ pub struct Source {
     /// Whether `open` works a second time.
     pub(super) is_repeatable: bool,
     pub(super) ignores_crs: bool,
+    /// Whether the text is the value of a record, to which no advice for files applies.
+    pub(super) is_record: bool,
     pub(super) declares_wgs84: bool,
     /// Whether it is a whole file, and no part of a feed.
     pub(super) is_file: bool,
@@ -91,6 +93,7 @@ impl Source {
             open: Arc::new(open),
             is_repeatable: true,
             ignores_crs: false,
+            is_record: false,
             declares_wgs84: false,
             is_file: false,
             is_pipe: false,
@@ -199,7 +202,7 @@ impl Source {
                     .as_ref()
                     .is_some_and(|table| table.is_filtered_by_bbox)
                 {
-                    return Err(io::Error::other(Setting::NoBbox.after(format!(
+                    return Err(io::Error::other(Setting::NoBbox.after(message!(
                         "the dataset takes only the features in the box {within}, and a box selects only from GeoParquet in WGS 84; hint: to take all features of this input, drop the box"
                     ))));
                 }
@@ -349,7 +352,7 @@ impl WebDownload {
     /// Names a source of the downloaded file after the URL, and keeps the file for it. Other
     /// sources stay as they are.
     pub(super) fn adopt(self: &Arc<Self>, source: Source) -> Source {
-        let name = self.with_url(&source.name);
+        let name = self.with_url(&source.name).to_string();
         if name == source.name {
             return source;
         }

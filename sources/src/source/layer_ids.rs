@@ -1,6 +1,6 @@
 //! Decides what identifies the rows of a layer.
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 use geoclaim_table::TableKey;
 
 use super::{
@@ -15,7 +15,7 @@ pub(super) fn identify(
     rows: &mut LayerRows,
     options: &FileOptions,
     opening: &Opening,
-) -> Result<SourceKey, String> {
+) -> Result<SourceKey, Message> {
     if options.as_areas {
         return Ok(SourceKey::default());
     }
@@ -82,7 +82,7 @@ pub(super) fn identify(
 
 /// Restores the ids of a layer that was pulled or exported from the table that is now pushed.
 /// Returns `None` for any other layer.
-fn identify_copy(rows: &mut LayerRows, opening: &Opening) -> Result<Option<SourceKey>, String> {
+fn identify_copy(rows: &mut LayerRows, opening: &Opening) -> Result<Option<SourceKey>, Message> {
     let earlier = &opening.run.earlier;
     let table = &mut rows.table;
     let Some(written) = &earlier.own_layer else {
@@ -151,7 +151,7 @@ fn names_of(table: &GpkgTable, indices: &[usize]) -> Vec<String> {
 
 /// Returns the indices of the columns with the ids, and the names of those that a new dataset would
 /// use. An existing dataset keeps its earlier key if it can.
-fn key_columns(rows: &LayerRows, opening: &Opening) -> Result<(Vec<usize>, Vec<String>), String> {
+fn key_columns(rows: &LayerRows, opening: &Opening) -> Result<(Vec<usize>, Vec<String>), Message> {
     let table = &rows.table;
     let mut natural_key_columns = Vec::new();
     if let Some(index) = table.column(table.natural_key.as_deref().unwrap_or("id"))
@@ -198,7 +198,7 @@ fn number_rows(
     rows: &LayerRows,
     has_preferred_key: bool,
     opening: &Opening,
-) -> Result<RowIds, String> {
+) -> Result<RowIds, Message> {
     let Opening { name, notes, .. } = opening;
     if !rows.has_stored_keys && !has_preferred_key {
         notes.add(NoteKind::RowNumbers, name);
@@ -217,7 +217,7 @@ fn number_rows(
     if !prefix.is_empty() {
         notes.add(
             NoteKind::PrefixedIds,
-            format_args!("{name} begin with {prefix:?}"),
+            message!("{name} begin with {prefix:?}"),
         );
     }
     Ok(RowIds::Key(prefix))

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::schema::SchemaColumn;
+use geoclaim_common::{Message, schema::SchemaColumn};
 use geoclaim_geometry::{
     geojson::BodyCrs,
     system::{ReferenceSystem, WGS_84},
@@ -53,7 +53,7 @@ pub(super) struct LayerSource {
 }
 
 /// Returns the layers of a file, empty ones last. `format` is its name for messages.
-pub(super) fn list(file: &Path, format: &str) -> Result<Vec<FileLayer>, String> {
+pub(super) fn list(file: &Path, format: &str) -> Result<Vec<FileLayer>, Message> {
     let shares_transaction = false;
     list_layers(file, format, shares_transaction)
 }
@@ -63,7 +63,7 @@ pub(super) fn sources(
     file: &Path,
     format: &str,
     options: &FileOptions,
-) -> Result<Vec<LayerSource>, String> {
+) -> Result<Vec<LayerSource>, Message> {
     let mut sources = Vec::new();
     let shares_transaction = true;
     for layer in list_layers(file, format, shares_transaction)? {
@@ -85,10 +85,10 @@ fn list_layers(
     file: &Path,
     format: &str,
     shares_transaction: bool,
-) -> Result<Vec<FileLayer>, String> {
+) -> Result<Vec<FileLayer>, Message> {
     // GDAL takes an absolute path neither for an option nor for the URL of a database.
-    let file = std::path::absolute(file).map_err(|error| error.to_string())?;
-    let cannot = |cause| format!("it is a {format}, and {cause}");
+    let file = std::path::absolute(file).map_err(|error| message!("{error}"))?;
+    let cannot = |cause: Message| message!("it is a {format}, and {cause}");
     let state = gdal::file_state(&file);
     let snapshot = if shares_transaction && gpkg::is_sqlite(&file) {
         Some(GpkgSnapshot::open(&file).map_err(cannot)?)
@@ -216,7 +216,7 @@ impl FileLayer {
 
     /// Opens a table of a GeoPackage directly. Any other layer, and a view, is first copied by GDAL
     /// into a temporary GeoPackage.
-    fn open_rows(self, options: &FileOptions, opening: &Opening) -> Result<LayerRows, String> {
+    fn open_rows(self, options: &FileOptions, opening: &Opening) -> Result<LayerRows, Message> {
         let GpkgLayer {
             file,
             name,
@@ -244,10 +244,14 @@ impl FileLayer {
         let layer = gdal::layers(&file, "GeoPackage with a view")?
             .into_iter()
             .find(|layer| layer.name == name)
-            .ok_or("GDAL cannot read this layer; hint: check it with ogrinfo")?;
+            .ok_or(message!(
+                "GDAL cannot read this layer; hint: check it with ogrinfo"
+            ))?;
         let copy = layer.copy_to_geopackage(options, opening)?;
         if state.is_some_and(|state| state != gdal::file_state(&file)) {
-            return Err("GDAL must read this layer, and the file has changed since the other tables were read; hint: try again".to_owned());
+            return Err(message!(
+                "GDAL must read this layer, and the file has changed since the other tables were read; hint: try again"
+            ));
         }
         Ok(LayerRows::of_copy(copy))
     }
@@ -259,7 +263,7 @@ fn choose_crs(
     is_transformed: bool,
     options: &FileOptions,
     opening: &Opening,
-) -> Result<(BodyCrs, Option<ReferenceSystem>), String> {
+) -> Result<(BodyCrs, Option<ReferenceSystem>), Message> {
     let declared = if is_transformed {
         ReferenceSystem::of_code(WGS_84)
     } else {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use geoclaim_common::{Setting, store::InputBucket};
+use geoclaim_common::{Message, Setting, store::InputBucket};
 use geoclaim_geometry::Bbox;
 
 /// Text between the path of a file and the name of one of its layers, as QGIS writes it.
@@ -94,7 +94,7 @@ pub(super) fn choose_layer<L>(
     rank: impl Fn(&L) -> LayerRank,
     file: &Path,
     options: &FileOptions,
-) -> Result<L, String> {
+) -> Result<L, Message> {
     let is_named = |layer: &L| options.layer.as_ref() == Some(name(layer));
     let takes_plain = options.is_for_push || options.allows_no_geometry;
     if !takes_plain
@@ -102,7 +102,9 @@ pub(super) fn choose_layer<L>(
             .iter()
             .any(|layer| is_named(layer) && rank(layer) != LayerRank::Spatial)
     {
-        return Err("the layer has no geometries; hint: name one that has them".to_owned());
+        return Err(message!(
+            "the layer has no geometries; hint: name one that has them"
+        ));
     }
 
     let has_spatial = layers.iter().any(|layer| rank(layer) == LayerRank::Spatial);
@@ -114,7 +116,9 @@ pub(super) fn choose_layer<L>(
 
     let names: Vec<&str> = layers.iter().map(|layer| &**name(layer)).collect();
     let Some(first) = names.first() else {
-        return Err("it has no layer with geometries; hint: check the file".to_owned());
+        return Err(message!(
+            "it has no layer with geometries; hint: check the file"
+        ));
     };
     let matching: Vec<_> = (0..layers.len())
         .filter(|index| options.layer.is_none() || is_named(&layers[*index]))
@@ -128,12 +132,12 @@ pub(super) fn choose_layer<L>(
         _ => format!("it has several layers: {names:?}"),
     };
     let example = format!("{}{LAYER_SEPARATOR}{first}", file.display());
-    let problem = format!(
+    let problem = message!(
         "{cause}; hint: name one, as in {}",
         shell_word(example.as_ref())
     );
     if options.is_for_push && options.layer.is_none() {
-        return Err(Setting::AllTables.after(problem + ", or take all tables"));
+        return Err(Setting::AllTables.after(message!("{problem}, or take all tables")));
     }
     Err(problem)
 }
@@ -161,14 +165,14 @@ pub(super) fn shell_word(path: &Path) -> String {
 }
 
 /// Checks that a folder with this name does not make the files beside it an unsafe input.
-pub(crate) fn check_folder(name: &str) -> Result<(), &'static str> {
+pub(crate) fn check_folder(name: &str) -> Result<(), Message> {
     match name {
-        "_temporary" => {
-            Err("it has the folder _temporary, so its writer has not finished; hint: wait for it")
-        }
-        "_delta_log" => Err(
-            "it is a Delta table, whose files also have deleted rows; hint: export it to GeoParquet",
-        ),
+        "_temporary" => Err(message!(
+            "it has the folder _temporary, so its writer has not finished; hint: wait for it"
+        )),
+        "_delta_log" => Err(message!(
+            "it is a Delta table, whose files also have deleted rows; hint: export it to GeoParquet"
+        )),
         _ => Ok(()),
     }
 }

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use geoclaim_common::{Spool, columns::ColumnChoice};
+use geoclaim_common::{Message, Spool, ToMessage, columns::ColumnChoice};
 use geoclaim_geometry::{Bbox, geojson::BodyCrs, system::ReferenceSystem};
 use geoclaim_table::description::TableDescription;
 
@@ -55,7 +55,7 @@ pub(super) struct Opening {
 
 impl Opening {
     /// Reports a choice that was made for the user, such as that of the geometry column.
-    pub(super) fn note_choice(&self, detail: impl std::fmt::Display) {
+    pub(super) fn note_choice(&self, detail: impl ToMessage) {
         self.notes.add(NoteKind::Choice, detail);
     }
 
@@ -67,13 +67,13 @@ impl Opening {
     /// Returns the description of a table if a push wants it, and otherwise an empty one.
     pub(super) fn read_description_if_needed(
         &self,
-        read: impl FnOnce() -> Result<TableDescription, String>,
+        read: impl FnOnce() -> Result<TableDescription, Message>,
     ) -> io::Result<TableDescription> {
         match self.run.earlier.descriptions {
             DescriptionNeed::None => Ok(TableDescription::default()),
             DescriptionNeed::IfReadable => Ok(read().unwrap_or_default()),
             DescriptionNeed::Required => read().map_err(|cause| {
-                io::Error::other(format!("its descriptions cannot be read: {cause}"))
+                io::Error::other(message!("its descriptions cannot be read: {cause}"))
             }),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use geoclaim_common::{Fault, schema::ColumnType};
+use geoclaim_common::{Fault, Message, schema::ColumnType};
 use geoclaim_geometry::{
     Bbox,
     geojson::BodyCrs,
@@ -15,13 +15,12 @@ use super::{EarlierKey, FileOptions, InputRole, OpenedText, Opening, Source};
 use crate::{
     identity::IdRule,
     parquet::{DASK_INDEX, ParquetFeatures, ParquetReading, RemoteFile, cause_of, files_in_bucket},
-    read::{NO_FEATURES, with_conversion},
+    read::NO_FEATURES,
     table::TableOutput,
 };
 
 /// Further advice for a CRS that only PROJ knows. The GDAL of Debian cannot open Parquet.
-const WITH_GEOPANDAS: &str =
-    ", or in Python with geopandas.read_parquet(FILE).to_crs(4326).to_parquet(FILE)";
+const WITH_GEOPANDAS: &str = "transform the file with ogr2ogr -t_srs EPSG:4326 FILE.geojson FILE, or in Python with geopandas.read_parquet(FILE).to_crs(4326).to_parquet(FILE)";
 
 /// Returns the number of rows that the footer of a file names.
 pub(super) fn rows_of(file: &Path) -> Option<u64> {
@@ -184,15 +183,12 @@ fn open_parquet<F: ChunkReader + 'static>(
 fn choose_crs(
     file_crs: Option<ReferenceSystem>,
     opening: &Opening,
-) -> Result<(BodyCrs, Option<ReferenceSystem>), String> {
+) -> Result<(BodyCrs, Option<ReferenceSystem>), Message> {
     // WGS 84 is also what a file has by default, so the settings can overrule it.
     let Some(file_crs) =
         file_crs.filter(|system| !(opening.rule.is_declared && system.epsg == WGS_84))
     else {
         return Ok((opening.rule.declared, None));
     };
-    opening.system_of(file_crs).map_err(|problem| {
-        let advice = with_conversion("");
-        problem.replace(&advice, &format!("{advice}{WITH_GEOPANDAS}"))
-    })
+    opening.system_by(opening.rule.converted_by(WITH_GEOPANDAS), file_crs)
 }

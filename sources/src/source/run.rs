@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::schema::{ColumnType, SchemaColumn};
+use geoclaim_common::{
+    Message,
+    schema::{ColumnType, SchemaColumn},
+};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{column_ledger::ColumnLedger, names::DecimalMark};
@@ -190,7 +193,7 @@ impl NumberSet {
 impl EarlierSources {
     /// Records the id of a feature that is no row number or primary key. Fails if an earlier source
     /// has used the same integer as one.
-    pub(super) fn add_id(&mut self, id: &str) -> Result<(), String> {
+    pub(super) fn add_id(&mut self, id: &str) -> Result<(), Message> {
         let Some(number) = id
             .parse::<i64>()
             .ok()
@@ -200,7 +203,7 @@ impl EarlierSources {
         };
         self.ids.add(number);
         if self.numbers.has(number) {
-            return Err(format!(
+            return Err(message!(
                 "its id {id} is the number of a row in an earlier input; hint: name this input first"
             ));
         }
@@ -213,10 +216,10 @@ impl EarlierSources {
     pub(super) fn prefix_of(
         &mut self,
         source: &str,
-        collides: impl FnOnce(&Self) -> Result<bool, String>,
-    ) -> Result<String, String> {
+        collides: impl FnOnce(&Self) -> Result<bool, Message>,
+    ) -> Result<String, Message> {
         if let Some(unreadable_source) = &self.unreadable_source {
-            return Err(format!(
+            return Err(message!(
                 "its features could replace those of {unreadable_source}, which cannot be read; hint: correct that first"
             ));
         }

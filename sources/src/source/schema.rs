@@ -43,7 +43,7 @@ impl Source {
             body.and_then(|mut body| body.accept(notes, |raw, crs| survey.add(raw, crs)))
                 .map_err(|problem| {
                     let location = at(&name, &problem.place);
-                    Fault::malformed(format!("cannot read {location}: {}", problem.problem))
+                    Fault::malformed(message!("cannot read {location}: {}", problem.problem))
                 })?;
         }
         Ok(survey.complete(schema))

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use geoclaim_common::{Fault, Setting, columns::ColumnChoice};
+use geoclaim_common::{Fault, Setting, ToMessage, columns::ColumnChoice};
 
 use super::{FileOptions, Source};
 
@@ -18,8 +18,9 @@ pub struct StreamedTable {
     declares_wgs84: bool,
 }
 
-fn refused(problem: &str) -> Fault {
-    Fault::configuration(format!("cannot publish several tables: {problem}")).about(Setting::Tables)
+fn refused(problem: impl ToMessage) -> Fault {
+    Fault::configuration(message!("cannot publish several tables: {problem}"))
+        .about(Setting::Tables)
 }
 
 impl StreamedTable {
@@ -35,14 +36,14 @@ impl StreamedTable {
             },
         ] = sources
         else {
-            return Err(refused(
-                "the input is not one database, or one file with layers; hint: name only that",
-            ));
+            return Err(refused(message!(
+                "the input is not one database, or one file with layers; hint: name only that"
+            )));
         };
         if origin.options.sql.is_some() || origin.options.layer.is_some() {
-            return Err(refused(
-                "a query or a layer is named too; hint: name only the tables",
-            ));
+            return Err(refused(message!(
+                "a query or a layer is named too; hint: name only the tables"
+            )));
         }
 
         Ok(Self {
@@ -67,9 +68,9 @@ impl StreamedTable {
             Ok([source]) if source.is_layer || source.database_table().is_some() => {
                 Ok(self.with_settings(source))
             }
-            _ => Err(refused(
-                "the input has no named tables; hint: publish it to a topic of its own",
-            )),
+            _ => Err(refused(message!(
+                "the input has no named tables; hint: publish it to a topic of its own"
+            ))),
         }
     }
 

@@ -1,11 +1,12 @@
 //! Decides which reference system the rows of a table have.
 #![warn(clippy::too_many_lines, clippy::match_bool)]
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 use geoclaim_geometry::geojson::{BodyCrs, Epsg};
 use geoclaim_geometry::system::{NO_CODE, ReferenceSystem, WGS_84, epsg_of_esri};
 
 use super::{Opening, Purpose, gdal};
+use crate::read::CrsRule;
 use crate::read::NoteKind;
 
 impl Opening {
@@ -14,8 +15,16 @@ impl Opening {
     pub(super) fn system_of(
         &self,
         declared: ReferenceSystem,
-    ) -> Result<(BodyCrs, Option<ReferenceSystem>), String> {
-        let rule = self.rule;
+    ) -> Result<(BodyCrs, Option<ReferenceSystem>), Message> {
+        self.system_by(self.rule, declared)
+    }
+
+    /// As [`Self::system_of`], with a rule that has the advice for the format of the input.
+    pub(super) fn system_by(
+        &self,
+        rule: CrsRule,
+        declared: ReferenceSystem,
+    ) -> Result<(BodyCrs, Option<ReferenceSystem>), Message> {
         let declared = self.reconcile_with_earlier(declared);
         // The settings win, or no CRS needs checking because only the schema is wanted.
         if rule.ignores_names
@@ -77,7 +86,7 @@ impl Opening {
     /// Warns that the coordinate epoch of a table is lost, if it has one.
     pub(super) fn warn_of_lost_epoch(&self, epoch: Option<f64>) {
         if let Some(epoch) = epoch {
-            let detail = format_args!("{epoch} of {}", self.name);
+            let detail = format!("{epoch} of {}", self.name);
             self.notes.add(NoteKind::CoordinateEpoch, detail);
         }
     }
@@ -120,7 +129,7 @@ impl Opening {
         };
         self.notes.add(
             NoteKind::UndefinedSystem,
-            format_args!("{} has {crs}, so {outcome}", self.name),
+            message!("{} has {crs}, so {outcome}", self.name),
         );
     }
 }

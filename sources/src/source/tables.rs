@@ -209,7 +209,9 @@ impl TableSet {
     fn add_input(&mut self, origin: &InputOrigin, schema: Option<&str>) -> Result<(), Fault> {
         let InputOrigin { path, options, .. } = origin;
         if options.sql.is_some() || options.layer.is_some() || options.within.is_some() {
-            let cause = "the release has named tables, and a query, a layer or a box is for an input that is one table; hint: name the tables instead";
+            let cause = message!(
+                "the release has named tables, and a query, a layer or a box is for an input that is one table; hint: name the tables instead"
+            );
             return Err(unreadable(path, cause).about(Setting::Tables));
         }
         if is_database(&path.to_string_lossy()) && !path.exists() {
@@ -242,7 +244,10 @@ impl TableSet {
     /// transaction, its state is recorded for [`Self::check_unchanged`].
     fn add_file(&mut self, file: PathBuf, options: &FileOptions) -> Result<(), Fault> {
         if !file.exists() {
-            return Err(unreadable(&file, "no such file; hint: check the path"));
+            return Err(unreadable(
+                &file,
+                message!("no such file; hint: check the path"),
+            ));
         }
 
         let state = file_state(&file);
@@ -278,7 +283,7 @@ impl TableSet {
         if self.schema.is_some() {
             return Err(unreadable(
                 path,
-                "the tables of a release come from one database; hint: name only one",
+                message!("the tables of a release come from one database; hint: name only one"),
             ));
         }
 
@@ -360,7 +365,7 @@ impl TableSet {
                 .extract_if(.., |table| table.name == *name)
                 .collect();
             let Ok([table]) = <[FoundTable; 1]>::try_from(matching) else {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot read the table {name:?}: several inputs have one of this name; hint: rename one, or leave it out"
                 )));
             };
@@ -403,7 +408,7 @@ impl TableSet {
             .iter()
             .find(|(file, state)| file_state(file) != *state)
         {
-            Some((file, _)) => Err(Fault::unavailable(format!(
+            Some((file, _)) => Err(Fault::unavailable(message!(
                 "cannot read the tables at one moment: {} has changed meanwhile; hint: push again when it is written",
                 file.display()
             ))),

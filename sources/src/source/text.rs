@@ -212,12 +212,14 @@ impl Source {
     #[doc(hidden)]
     pub fn of_record(name: &str, text: Bytes) -> Self {
         let reopen = reopen_bytes(text);
-        Self::opened_by(name.to_owned(), move |_| {
+        let mut source = Self::opened_by(name.to_owned(), move |_| {
             Ok(OpenedText {
                 reopen: Some(Arc::clone(&reopen)),
                 ..OpenedText::once(reopen()?)
             })
-        })
+        });
+        source.is_record = true;
+        source
     }
 
     /// Creates a source from text that can be read again. `open` gets the maximum size of a body.

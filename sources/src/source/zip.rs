@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use geoclaim_common::Message;
 use tempfile::TempDir;
 use zip::ZipArchive;
 
@@ -44,11 +45,11 @@ enum ZippedLayer {
 }
 
 /// Returns the source for the chosen layer of an archive.
-pub(super) fn source(name: String, file: &Path, options: &FileOptions) -> Result<Source, String> {
+pub(super) fn source(name: String, file: &Path, options: &FileOptions) -> Result<Source, Message> {
     let listing = ZipListing::read(file).map_err(damaged)?;
     let layers = listing.layers(options.layer.as_deref(), options)?;
     if layers.is_empty() {
-        return Err(listing.no_data_error(&shell_word(file)));
+        return Err(listing.no_data_error(&shell_word(file)).into());
     }
     let (_, layer) = choose_layer(
         layers,
@@ -61,7 +62,7 @@ pub(super) fn source(name: String, file: &Path, options: &FileOptions) -> Result
 }
 
 /// Returns the source of each table of an archive.
-pub(super) fn sources(file: &Path, options: &FileOptions) -> Result<Vec<LayerSource>, String> {
+pub(super) fn sources(file: &Path, options: &FileOptions) -> Result<Vec<LayerSource>, Message> {
     let listing = ZipListing::read(file).map_err(damaged)?;
     let mut layers = listing.layers(None, options)?;
     // As tables, CSV files count also beside layers with geometries.
@@ -97,7 +98,7 @@ pub(super) enum ZipContent {
     },
     /// The refusal calls the archive `FILE`.
     Other {
-        refusal: String,
+        refusal: Message,
     },
 }
 
@@ -177,7 +178,9 @@ fn source_of(
                 .map_err(io::Error::other)?
                 .pop()
                 .filter(|layer| options.is_for_push || layer.rank() == LayerRank::Spatial)
-                .ok_or_else(|| io::Error::other("it has no geometries; hint: check the file"))?;
+                .ok_or_else(|| {
+                    io::Error::other(message!("it has no geometries; hint: check the file"))
+                })?;
             layer.open(&options, opening, None)
         }),
         ZippedLayer::Unpacked(layer, folder) => Source::of_layer(name, move |opening| {
@@ -186,8 +189,8 @@ fn source_of(
     }
 }
 
-fn damaged(error: io::Error) -> String {
-    format!("it is a damaged ZIP archive ({error}); hint: download it again")
+fn damaged(error: io::Error) -> Message {
+    message!("it is a damaged ZIP archive ({error}); hint: download it again")
 }
 
 pub(super) fn open(file: &Path) -> io::Result<ZipArchive<io::BufReader<File>>> {
@@ -241,17 +244,17 @@ impl ZipListing {
     }
 
     /// Returns why an archive without layers is refused. `shell_name` is its name for a shell.
-    fn no_data_error(&self, shell_name: &str) -> String {
+    fn no_data_error(&self, shell_name: &str) -> Message {
         if self
             .names
             .iter()
             .any(|name| SPREADSHEET_MEMBERS.contains(&&**name))
         {
-            return format!(
+            return message!(
                 "it is a spreadsheet; hint: save it as CSV, or convert it first:\n  ogr2ogr -f CSV {shell_name}.csv {shell_name}"
             );
         }
-        format!(
+        message!(
             "it is a ZIP archive without GeoJSON, CSV, a Shapefile or a GeoPackage; hint: unpack it first:\n  unzip {shell_name}"
         )
     }
@@ -261,7 +264,7 @@ impl ZipListing {
         &self,
         selected: Option<&str>,
         options: &FileOptions,
-    ) -> Result<Vec<(String, ZippedLayer)>, String> {
+    ) -> Result<Vec<(String, ZippedLayer)>, Message> {
         let datasets: BTreeMap<_, _> = self
             .names
             .iter()
@@ -315,7 +318,7 @@ impl ZipListing {
         &self,
         dataset: &str,
         options: &FileOptions,
-    ) -> Result<Vec<(String, ZippedLayer)>, String> {
+    ) -> Result<Vec<(String, ZippedLayer)>, Message> {
         let suffix = extension(dataset.as_ref());
         if suffix == "shp" {
             return Ok(vec![(
@@ -333,7 +336,7 @@ impl ZipListing {
             .unwrap_or_else(std::env::temp_dir);
         let (file, folder) = self
             .unpack(dataset, &directory)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| message!("{error}"))?;
         let layers = layers::list(&file, "ZIP archive")?
             .into_iter()
             .map(|layer| {

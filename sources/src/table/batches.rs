@@ -87,7 +87,7 @@ impl io::Read for Batches {
             // The channel closes without an empty batch only if the thread has panicked.
             let batch = batches
                 .recv()
-                .map_err(|_| io::Error::other(crate::read::DAMAGED))??;
+                .map_err(|_| io::Error::other(crate::read::damaged()))??;
             if batch.is_empty() {
                 self.batches = None;
             }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
+    Message,
     columns::{ColumnChoice, has_name},
     schema::{ColumnType, Schema},
 };
@@ -43,7 +44,7 @@ impl SourceKey {
     }
 
     /// Returns the problem of a row with its object id and advice, if the table is a layer of a service.
-    pub fn explain(&self, place: SourceLocation, problem: &str) -> Option<String> {
+    pub fn explain(&self, place: SourceLocation, problem: &Message) -> Option<Message> {
         self.object_ids.as_ref()?.explain(place, problem)
     }
 

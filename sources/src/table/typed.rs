@@ -10,7 +10,7 @@ use std::{borrow::Cow, io, sync::Arc};
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Setting,
+    Message, Setting,
     columns::ColumnChoice,
     envelope::check_id,
     limits,
@@ -173,10 +173,10 @@ fn id_of<'a>(value: &'a Cell<'_>) -> Option<(Cow<'a, str>, bool)> {
 }
 
 /// Returns the problem of a row with a value that its column cannot hold.
-pub fn unfit_problem(columns: &[Column], unfit: &Unfit) -> String {
+pub fn unfit_problem(columns: &[Column], unfit: &Unfit) -> Message {
     let Column { name, kind } = &columns[unfit.column];
     let kind = geoclaim_common::schema::ColumnType::of(kind);
-    Setting::DropColumns.after(format!(
+    Setting::DropColumns.after(message!(
         "the column {name:?} has the type {kind}, but the value {}; hint: ask the owner of the data to correct the value, or leave out the column",
         unfit.value
     ))
@@ -281,7 +281,7 @@ impl BatchBuilder {
     }
 
     /// Returns the problem of the values of this row.
-    pub(crate) fn take_problem(&mut self) -> Option<String> {
+    pub(crate) fn take_problem(&mut self) -> Option<Message> {
         let unfit = self.unfit.take()?;
         Some(unfit_problem(&self.columns, &unfit))
     }

@@ -1,15 +1,15 @@
 //! Writes the rows of a table as lines of GeoJSON features, or for a push as batches.
 
-use std::{fmt::Display, io, sync::mpsc};
+use std::{io, sync::mpsc};
 
-use geoclaim_common::values::Cell;
+use geoclaim_common::{Message, ToMessage, values::Cell};
 use geoclaim_geometry::wkb::{ConvertedGeometry, SoundGeometry};
 
 use super::{
     batches::{BatchSender, Batches},
     typed::{BatchBuilder, TypedBatch, TypedBatches},
 };
-use crate::read::{DAMAGED, InputNotes, NO_FEATURES, NoteKind, ReadProblem, UNREADABLE_ROW};
+use crate::read::{InputNotes, NO_FEATURES, NoteKind, ReadProblem, UNREADABLE_ROW, damaged};
 
 /// Number of batches by which the thread can be ahead of its reader.
 const AHEAD: usize = 2;
@@ -105,7 +105,7 @@ impl<'a> FeatureWriter<'a> {
         let batches = std::iter::from_fn(move || {
             receiver
                 .recv()
-                .unwrap_or_else(|_| Err(io::Error::other(DAMAGED)))
+                .unwrap_or_else(|_| Err(io::Error::other(damaged())))
                 .transpose()
         });
         Ok(TableOutput::Batches(Box::new(batches)))
@@ -232,7 +232,7 @@ impl<'a> FeatureWriter<'a> {
     }
 
     /// Ends a row that cannot become a feature. The publisher rejects it, so its last state stays.
-    pub(crate) fn reject(&mut self, problem: &str) -> io::Result<()> {
+    pub(crate) fn reject(&mut self, problem: &Message) -> io::Result<()> {
         self.properties.clear();
         self.has_not_finite = false;
         if let Some(sink) = self.sink() {
@@ -240,7 +240,7 @@ impl<'a> FeatureWriter<'a> {
         }
         self.line(|text| {
             text.extend(UNREADABLE_ROW.as_bytes());
-            Cell::Text(problem.into()).write(text);
+            text.extend(problem.to_json().as_bytes());
         })
     }
 
@@ -293,7 +293,11 @@ impl<'a> FeatureWriter<'a> {
     }
 
     /// Counts the source in a note, once. `detail` gets the name of the source.
-    pub(crate) fn note_once<D: Display>(&mut self, kind: NoteKind, detail: impl FnOnce(&str) -> D) {
+    pub(crate) fn note_once<D: ToMessage>(
+        &mut self,
+        kind: NoteKind,
+        detail: impl FnOnce(&str) -> D,
+    ) {
         if !self.reported_kinds.contains(&kind) {
             self.reported_kinds.push(kind);
             self.notes.add(kind, detail(&self.name));

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use geoclaim_common::limits;
+use geoclaim_common::{Message, limits};
 use geoclaim_geometry::wkb::{GeometryKind, WkbType, to_geojson, with_srid};
 use serde_json::Value;
 use wkt::{
@@ -134,7 +134,7 @@ fn decode_hex_wkb(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Returns the WKB of a text, with the SRID that it names.
-pub(crate) fn of_text(text: &str) -> Result<Vec<u8>, String> {
+pub(crate) fn of_text(text: &str) -> Result<Vec<u8>, Message> {
     if let Some(bytes) = decode_hex_wkb(text) {
         return Ok(bytes);
     }
@@ -170,7 +170,7 @@ fn check_parentheses(text: &str) -> Result<(), &'static str> {
 }
 
 /// Returns the ISO WKB of a WKT whose depth the caller has checked.
-fn wkt_to_wkb(text: &str) -> Result<Vec<u8>, String> {
+fn wkt_to_wkb(text: &str) -> Result<Vec<u8>, Message> {
     let upper = text.to_ascii_uppercase();
     // The crate `wkt` lacks these types.
     let has_extended_type = WkbType::ALL

@@ -58,11 +58,11 @@ pub(super) async fn name_left(
         }
         let needed = bodies_of(erasure, &topic).await?;
         erased.left.extend(left.extract_if(.., |body| needed.contains(body)).map(|body| {
-            format!("cannot erase the body {body}: topic {topic} needs it; hint: delete the feature there too, and erase that topic")
+            message!("cannot erase the body {body}: topic {topic} needs it; hint: delete the feature there too, and erase that topic")
         }));
     }
     erased.left.extend(left.iter().map(|body| {
-        format!("cannot erase the body {body}: a release or an archive needs it, or a publisher has just stored it again; hint: remove that use, and erase again")
+        message!("cannot erase the body {body}: a release or an archive needs it, or a publisher has just stored it again; hint: remove that use, and erase again")
     }));
     Ok(())
 }

@@ -86,7 +86,7 @@ async fn add_regional_topics(erasure: &mut Erasure, erased: &mut Erased) -> Resu
     {
         let (topic, route) = routes.remove(index);
         if route.is_retired {
-            erased.left.push(format!(
+            erased.left.push(message!(
                 "cannot erase topic {topic}: its router no longer has the area {:?}, so it gets no deletions; hint: delete the topic and its dead letters, and give both to `geoclaim sweep --forget-topic`",
                 route.area
             ));
@@ -182,9 +182,9 @@ impl EraseSweeps<'_> {
         }
 
         if report.unanswered > 0 {
-            return Err(Fault::unavailable(
-                "cannot erase all bodies: the store has not answered some deletes; hint: erase again",
-            ));
+            return Err(Fault::unavailable(message!(
+                "cannot erase all bodies: the store has not answered some deletes; hint: erase again"
+            )));
         }
         Ok(())
     }

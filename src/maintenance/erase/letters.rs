@@ -41,7 +41,7 @@ pub(super) async fn erase(erasure: &Erasure, erased: &mut Erased) -> Result<(), 
             && !erase_in(erasure, &topic, is_own, erased).await?
             && is_own
         {
-            erased.left.push(format!(
+            erased.left.push(message!(
                 "cannot erase the dead letters in topic {topic}: it has a state, or records that are no dead letters; hint: check its name, or delete its records yourself"
             ));
         }

@@ -18,7 +18,9 @@ pub(super) async fn erase(
     }
 
     let _publishers = PublisherLock::take(directory)?.ok_or_else(|| {
-        let why = "a publisher is writing to the directory; hint: erase again when it has ended";
+        let why = message!(
+            "a publisher is writing to the directory; hint: erase again when it has ended"
+        );
         refusal(connection.topic_name(), FaultKind::Unavailable, why)
     })?;
     let listed = bodies::list(erasure).await?;

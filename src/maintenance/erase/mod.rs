@@ -21,7 +21,7 @@ mod records;
 use std::{collections::BTreeSet, time::Duration};
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting, Spool,
+    Fault, FaultKind, Message, Setting, Spool, ToMessage,
     retention::{states, topics},
     store::Store,
 };
@@ -69,7 +69,7 @@ pub struct Erased {
     /// The stopped groups that have not read all records. They continue from the state.
     pub stopped_groups: BTreeSet<String>,
     /// What can still have earlier values, each with its remedy. **The erase is complete only if this is empty.**
-    pub left: Vec<String>,
+    pub left: Vec<Message>,
 }
 
 /// A running erase.
@@ -121,7 +121,7 @@ impl EraseJob {
         let connection = self.connection.clone();
         let topic = connection.topic_name();
         if connection.template()?.is_some() {
-            let why = "it is a template; hint: erase the topic of each table";
+            let why = message!("it is a template; hint: erase the topic of each table");
             return Err(refusal(topic, FaultKind::Configuration, why).about(Setting::Topic));
         }
         connection.validate()?;
@@ -136,7 +136,7 @@ impl EraseJob {
 
         let mut erased = Erased::default();
         if let Some(held) = WriterFile::new(&erasure.store, topic).read().await?.held {
-            erased.left.push(format!(
+            erased.left.push(message!(
                 "the follower of {topic} holds back the deletion of {} features, which stay in the state; hint: run geoclaim writer --confirm-deletions, and erase again",
                 held.count
             ));
@@ -175,15 +175,19 @@ impl Erasure {
     async fn check(&self, topic: &str) -> Result<CurrentState, Fault> {
         let state = self.state(topic).await?.compare_with_log().await?;
         if is_dataset(&self.store, topic).await? {
-            let why = "it is a dataset, whose releases have its past; hint: use `geoclaim sweep --keep-releases 1 --delete`";
+            let why = message!(
+                "it is a dataset, whose releases have its past; hint: use `geoclaim sweep --keep-releases 1 --delete`"
+            );
             return Err(refusal(topic, FaultKind::Configuration, why));
         }
         if !state.is_kept() {
-            let why = "it is plain, so its records are its only copy; hint: check the store, or give the topic a state with `geoclaim snapshot`";
+            let why = message!(
+                "it is plain, so its records are its only copy; hint: check the store, or give the topic a state with `geoclaim snapshot`"
+            );
             return Err(refusal(topic, FaultKind::Configuration, why));
         }
         if !state.is_complete() {
-            let why = format!("its state is incomplete; hint: {COMPLETING}");
+            let why = message!("its state is incomplete; hint: {COMPLETING}");
             return Err(refusal(topic, FaultKind::Rejected, &why));
         }
         Ok(state)
@@ -217,6 +221,6 @@ impl Erasure {
     }
 }
 
-fn refusal(topic: &str, kind: FaultKind, why: &str) -> Fault {
-    Fault::new(kind, format!("cannot erase topic {topic}: {why}"))
+fn refusal(topic: &str, kind: FaultKind, why: impl ToMessage) -> Fault {
+    Fault::new(kind, message!("cannot erase topic {topic}: {why}"))
 }

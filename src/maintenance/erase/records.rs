@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, future::ready};
 
 #[cfg(feature = "gpkg")]
 use geoclaim_common::lock::FileLock;
-use geoclaim_common::{Fault, FaultKind};
+use geoclaim_common::{Fault, FaultKind, Message};
 #[cfg(feature = "kafka")]
 use geoclaim_shard::plumbing::{RouteRecord, wait_for_transactions};
 use geoclaim_shard::plumbing::{SnapshotRule, groups_of, running_groups};
@@ -63,7 +63,7 @@ async fn erase_in(erasure: &Erasure, topic: &str, erased: &mut Erased) -> Result
     let mut kept = kept
         .filter(|kept| kept.manifests[0].number == first && kept.newest().complete)
         .ok_or_else(|| {
-            let why = "another job has changed its snapshots; hint: erase again";
+            let why = message!("another job has changed its snapshots; hint: erase again");
             refusal(topic, FaultKind::Unavailable, why)
         })?;
     // The new snapshots are about to be all that is left, so each part is verified.
@@ -110,7 +110,7 @@ async fn wait_for_readers(
         let offsets = cut.clone();
         let mut running = blocking(move || running_groups(&connection, &offsets)).await?;
 
-        let mut stopped_routers = Vec::<String>::new();
+        let mut stopped_routers = Vec::<Message>::new();
         #[cfg(feature = "kafka")]
         if let Some(kafka) = erasure.job.connection.place().kafka() {
             for (region, route) in RouteRecord::all(&erasure.store).await? {
@@ -119,7 +119,7 @@ async fn wait_for_readers(
                 }
                 match running.get_mut(&route.group) {
                     Some(is_behind) => *is_behind = true,
-                    None => stopped_routers.push(format!(
+                    None => stopped_routers.push(message!(
                         "cannot erase topic {region}: its router {} is stopped, and has not passed on the latest changes; hint: start the router, and erase again",
                         route.group
                     )),

@@ -9,7 +9,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use geoclaim_common::{
-    ClaimCheck, Envelope, Fault, FaultKind, clock::Stopwatch, envelope::Content,
+    ClaimCheck, Envelope, Fault, FaultKind, Message, clock::Stopwatch, envelope::Content,
 };
 use geoclaim_producer::{
     identity::EventIds,
@@ -34,7 +34,11 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
 const NAMED_CHANGES: usize = 10;
 
 /// Why a change with the version of the published feature is not sent.
-const CORRECTED: &str = "the topic has other values under the same version; hint: raise the version with each change, or publish once without versions";
+fn corrected() -> Message {
+    message!(
+        "the topic has other values under the same version; hint: raise the version with each change, or publish once without versions"
+    )
+}
 
 /// How the input differs from the state of the topic. Counts the first event of each feature.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -238,8 +242,9 @@ impl StateFilter {
     /// Fails if a whole input has changed features without raising their versions.
     pub(super) async fn check_corrections(&self) -> Result<(), Fault> {
         match &self.inner.lock().await.corrections {
-            Some((features, example)) => Err(Fault::malformed(format!(
-                "cannot publish {features} of the features, such as {example:?}: {CORRECTED}"
+            Some((features, example)) => Err(Fault::malformed(message!(
+                "cannot publish {features} of the features, such as {example:?}: {}",
+                corrected()
             ))),
             None => Ok(()),
         }
@@ -304,7 +309,7 @@ impl StateFilter {
         } else {
             return Ok(());
         };
-        let detail = format!(
+        let detail = message!(
             "cannot confirm the published state: {why}; hint: publish it again, and check the clocks of all publishers"
         );
         Err(Fault::new(FaultKind::Mismatch, detail))

@@ -106,7 +106,7 @@ impl DeletionHold {
             )
         };
         // The name of the option follows the last hint, and must not look like a part of the command.
-        let detail = format!(
+        let detail = message!(
             "cannot delete missing features: the table lacks {count} of {}, and {cause}; hint: if you have deleted them on purpose, \
              run geoclaim writer --topic {topic} --confirm-deletions with the connection options of this job; hint: otherwise {remedy}",
             self.existing

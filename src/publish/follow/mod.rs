@@ -28,7 +28,7 @@ use std::{
 };
 
 use futures_util::future::Shared;
-use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch, telemetry::metrics};
+use geoclaim_common::{Fault, FaultKind, clock::Stopwatch, telemetry::metrics};
 use geoclaim_producer::plumbing::{FollowSetback, FollowedTable};
 use geoclaim_shard::plumbing::{PublishLease, Shutdown, pause_after_failures};
 use tokio::sync::Mutex;
@@ -141,9 +141,9 @@ impl TableRounds {
         loop {
             match PublishLease::try_to_take(&self.job.connection, &self.topic.store).await? {
                 Some(PublishLease::Free) => {
-                    return Err(Fault::configuration(
-                        "cannot follow a table without a lease: two followers could undo each other's changes; hint: allow the folders leases/ and clock/ of the store",
-                    ));
+                    return Err(Fault::configuration(message!(
+                        "cannot follow a table without a lease: two followers could undo each other's changes; hint: allow the folders leases/ and clock/ of the store"
+                    )));
                 }
                 Some(lease) => {
                     self.status.followed.complete = false;
@@ -194,7 +194,7 @@ impl TableRounds {
                 };
                 self.forget("the database has restarted, or another server has answered");
                 if !was_compared {
-                    return Some(Fault::unavailable(format!(
+                    return Some(Fault::unavailable(message!(
                         "cannot follow {}: another server has answered; hint: if several take turns, give the address of one server",
                         self.table.name()
                     )));
@@ -216,7 +216,7 @@ impl TableRounds {
     /// Reports a failure, and waits. Returns the failure if it ends the job.
     async fn pause_after(&mut self, fault: Fault) -> Result<(), Fault> {
         self.status.followed.complete = false;
-        let is_replaced = fault.settings().contains(&Setting::Writer);
+        let is_replaced = fault.is_of_other_writer();
         let is_first_error = !self.has_started && fault.kind != FaultKind::Unavailable;
         if is_replaced || is_first_error || self.shared.session.is_refused() {
             return Err(fault);

@@ -66,33 +66,43 @@ impl PublishJob {
         self.resolve_settings()?;
         let settings = &self.settings;
         if !self.deletes_missing {
-            let detail = "cannot follow a table without deleting missing features: copies would keep its deleted rows; hint: allow that";
+            let detail = message!(
+                "cannot follow a table without deleting missing features: copies would keep its deleted rows; hint: allow that"
+            );
             return Err(Fault::configuration(detail).about(Setting::DeleteMissing));
         }
         let refusals = [
             (
                 settings.version_property.is_some() || settings.event_properties.id.is_some(),
-                "with versions or event ids: they would hide some of its changes; hint: leave them out, since the table decides what is current",
+                message!(
+                    "with versions or event ids: they would hide some of its changes; hint: leave them out, since the table decides what is current"
+                ),
             ),
             (
                 self.accepts_row_security,
-                "through row-level security: a policy can hide a row without changing it; hint: use a role with BYPASSRLS, or publish on a schedule",
+                message!(
+                    "through row-level security: a policy can hide a row without changing it; hint: use a role with BYPASSRLS, or publish on a schedule"
+                ),
             ),
             (
                 self.resends || self.is_dry_run,
-                "in a job that resends or is a dry run: that concerns one comparison; hint: run that job once, without following",
+                message!(
+                    "in a job that resends or is a dry run: that concerns one comparison; hint: run that job once, without following"
+                ),
             ),
             (
                 !self.deleted.is_empty(),
-                "and delete named features: the table decides which exist; hint: delete their rows",
+                message!(
+                    "and delete named features: the table decides which exist; hint: delete their rows"
+                ),
             ),
             (
                 settings.event_unit != EventUnit::Feature,
-                "as one body: each row is a feature; hint: leave that option out",
+                message!("as one body: each row is a feature; hint: leave that option out"),
             ),
         ];
         match refusals.iter().find(|(applies, _)| *applies) {
-            Some((_, rest)) => Err(Fault::configuration(format!(
+            Some((_, rest)) => Err(Fault::configuration(message!(
                 "cannot follow a table {rest}"
             ))),
             None => Ok(()),
@@ -163,7 +173,7 @@ pub(super) async fn open_list(table: &Arc<FollowedTable>) -> Result<RowList, Fol
 }
 
 pub(super) fn plain_topic() -> Fault {
-    Fault::configuration(
-        "cannot follow a table into a plain topic: it keeps no state to compare with; hint: remove any lifecycle rule of the bucket, and run geoclaim snapshot",
-    )
+    Fault::configuration(message!(
+        "cannot follow a table into a plain topic: it keeps no state to compare with; hint: remove any lifecycle rule of the bucket, and run geoclaim snapshot"
+    ))
 }

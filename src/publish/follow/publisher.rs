@@ -111,7 +111,7 @@ fn keep_rows(features: &mut KnownFeatures, ids: impl Iterator<Item = String>) ->
     // Each row without a valid id is rejected alone.
     for id in ids {
         if features.keep(&id)?.is_repeated && !id.is_empty() {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot follow the table: two rows have the id {id:?}; hint: give it a unique key"
             )));
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, clock::Stopwatch, task::blocking};
+use geoclaim_common::{Fault, Message, ToMessage, clock::Stopwatch, task::blocking};
 use geoclaim_producer::{
     Problem, ProblemKind,
     plumbing::{FollowSetback, KeyBatch},
@@ -115,7 +115,7 @@ impl TableRounds {
                     &problem.problem
                 }
                 Some(_) => continue,
-                None => "not all rows were published",
+                None => &message!("not all rows were published"),
             };
             return Err(Fault::unavailable(self.cannot_follow(cause)));
         }
@@ -135,10 +135,11 @@ impl TableRounds {
                     view.lost_geometries.insert(id.into(), key.into());
                 }
                 Some(RowOutcome::Unpublished(problem)) => {
-                    if earlier_problem.as_ref() != Some(&problem.problem) {
+                    let sentence = problem.problem.sentence();
+                    if earlier_problem.as_ref() != Some(&sentence) {
                         self.report_rejection(id, &problem);
                     }
-                    self.rejected.insert(id.into(), problem.problem);
+                    self.rejected.insert(id.into(), sentence);
                 }
                 _ => {}
             }
@@ -160,7 +161,7 @@ impl TableRounds {
         }
     }
 
-    fn cannot_follow(&self, cause: &str) -> String {
-        format!("cannot follow {}: {cause}", self.table.name())
+    fn cannot_follow(&self, cause: impl ToMessage) -> Message {
+        message!("cannot follow {}: {cause}", self.table.name())
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use ::metrics::{Gauge, gauge};
-use geoclaim_common::{Fault, clock::Stopwatch, message::unmarked, telemetry::metrics};
+use geoclaim_common::{Fault, clock::Stopwatch, telemetry::metrics};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -100,7 +100,7 @@ impl FollowerStatus {
         match &refusal {
             same if *same == self.refusal => {}
             // `one_line` would cut off the command at its end.
-            Some(fault) => tracing::warn!("{}", unmarked(&fault.detail)),
+            Some(fault) => tracing::warn!("{}", fault.message.sentence()),
             None => tracing::warn!("no deletions wait any more"),
         }
         self.refusal = refusal;

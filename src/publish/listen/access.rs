@@ -33,9 +33,9 @@ impl ListenAccess {
     pub fn token(token: &[u8]) -> Result<Self, Fault> {
         let token = token.trim_ascii();
         if token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
-            return Err(Fault::configuration(
-                "cannot use the token of the listener: it is empty, or is not one word in ASCII; hint: make one with openssl rand -hex 32",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot use the token of the listener: it is empty, or is not one word in ASCII; hint: make one with openssl rand -hex 32"
+            )));
         }
         Ok(Self::Token(Digest::of(token)))
     }
@@ -53,7 +53,7 @@ impl ListenAccess {
 
     pub(super) fn check_address(self, address: SocketAddr) -> Result<(), Fault> {
         if matches!(self, Self::ThisMachine) && !address.ip().is_loopback() {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot listen at {address} without a token: other machines could publish and delete; hint: set \
                  GEOCLAIM_LISTEN_TOKEN or give --listen-token-file FILE, or give --listen-without-token if something else guards the port"
             )));
@@ -63,24 +63,28 @@ impl ListenAccess {
 
     pub(super) fn check(self, headers: &HeaderMap) -> Result<(), RequestRefusal> {
         let forbidden = |cause| {
-            let detail = format!("cannot accept the request: {cause}");
+            let detail = message!("cannot accept the request: {cause}");
             Err(RequestRefusal::new(StatusCode::FORBIDDEN, detail))
         };
         // A browser sends this header with each PUT, POST and DELETE, and no script can remove it.
         if headers.contains_key(ORIGIN) {
-            return forbidden(
-                "it has the header Origin, as those of a web page do; hint: publish from a server",
-            );
+            return forbidden(message!(
+                "it has the header Origin, as those of a web page do; hint: publish from a server"
+            ));
         }
 
         match self {
-            Self::ThisMachine if !headers.get(HOST).is_none_or(is_this_machine) => forbidden(
-                "it names another host; hint: call localhost, or give a listener behind a proxy a token",
-            ),
+            Self::ThisMachine if !headers.get(HOST).is_none_or(is_this_machine) => {
+                forbidden(message!(
+                    "it names another host; hint: call localhost, or give a listener behind a proxy a token"
+                ))
+            }
             Self::Token(digest) if bearer_token(headers).map(Digest::of) != Some(digest) => {
                 Err(RequestRefusal::new(
                     StatusCode::UNAUTHORIZED,
-                    "cannot accept the request: its token is missing or wrong; hint: send the header Authorization: Bearer TOKEN",
+                    message!(
+                        "cannot accept the request: its token is missing or wrong; hint: send the header Authorization: Bearer TOKEN"
+                    ),
                 ))
             }
             Self::ThisMachine | Self::Token(_) | Self::Anyone => Ok(()),

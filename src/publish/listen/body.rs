@@ -112,7 +112,7 @@ impl BodyReceiver {
     /// Decodes gzip into memory or into a file, as if the result had been sent. Blocks.
     fn decode(&self, compressed: &[u8]) -> Result<FeedContent, RequestRefusal> {
         let damaged = |error| {
-            RequestRefusal::bad_request(format!(
+            RequestRefusal::bad_request(message!(
                 "cannot decode the body as gzip: {error}; hint: send it whole, or leave out the header Content-Encoding"
             ))
         };
@@ -144,9 +144,9 @@ impl BodyReceiver {
     /// Does not wait, because bodies that waited with a part of their reservations could all wait for each other.
     fn reserve_in_spool(&self, bytes: u64) -> Result<Reservation, RequestRefusal> {
         self.files.try_take(bytes).ok_or_else(|| {
-            RequestRefusal::unavailable(
-                "cannot receive the body: the spool is full; hint: repeat the request",
-            )
+            RequestRefusal::unavailable(message!(
+                "cannot receive the body: the spool is full; hint: repeat the request"
+            ))
         })
     }
 
@@ -210,7 +210,7 @@ impl LimitedBody<'_> {
             return Ok(None);
         };
         let frame = frame.map_err(|error| {
-            RequestRefusal::bad_request(format!(
+            RequestRefusal::bad_request(message!(
                 "cannot receive the body: {error}; hint: send it whole"
             ))
         })?;
@@ -227,7 +227,7 @@ fn check_length(length: u64, max_bytes: u64) -> Result<(), RequestRefusal> {
     if length <= max_bytes {
         return Ok(());
     }
-    let detail = format!(
+    let detail = message!(
         "cannot receive the body: it has more than {max_bytes} bytes; hint: raise --max-body of the listener"
     );
     Err(RequestRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, detail))
@@ -239,5 +239,5 @@ async fn on_disk<T: Send + 'static>(
 ) -> Result<T, RequestRefusal> {
     blocking(|| work().map_err(|error| Fault::unavailable(error.to_string())))
         .await
-        .map_err(|fault| RequestRefusal::unavailable(fault.detail))
+        .map_err(|fault| RequestRefusal::unavailable(fault.message))
 }

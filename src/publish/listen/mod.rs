@@ -71,7 +71,6 @@ pub struct FeedListener {
     address: SocketAddr,
     access: ListenAccess,
     other_tokens: Vec<ListenAccess>,
-    with_options: fn(&str) -> String,
 }
 
 /// What all requests share.
@@ -79,7 +78,6 @@ struct FeedService {
     feed: FeedSender,
     access: ListenAccess,
     other_tokens: Vec<ListenAccess>,
-    with_options: fn(&str) -> String,
     bodies: BodyReceiver,
     crs: BodyCrs,
     timeout: Duration,
@@ -89,19 +87,14 @@ struct FeedService {
 }
 
 impl FeedListener {
-    /// Opens the port. Callers wait until [`serve`](Self::serve) runs. `with_options` gives the settings in the
-    /// text of a fault the names that the user knows.
+    /// Opens the port. Callers wait until [`serve`](Self::serve) runs.
     ///
     /// # Errors
     /// [`FaultKind::Configuration`] if the port is not free, or if other machines could call without a permission.
-    pub async fn bind(
-        address: SocketAddr,
-        access: ListenAccess,
-        with_options: fn(&str) -> String,
-    ) -> Result<Self, Fault> {
+    pub async fn bind(address: SocketAddr, access: ListenAccess) -> Result<Self, Fault> {
         access.check_address(address)?;
         let cannot = |error| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot listen at {address}: {error}; hint: choose another address"
             ))
         };
@@ -111,7 +104,6 @@ impl FeedListener {
             socket,
             access,
             other_tokens: Vec::new(),
-            with_options,
         })
     }
 
@@ -120,15 +112,11 @@ impl FeedListener {
     ///
     /// # Errors
     /// The errors of [`bind`](Self::bind) and of [`ListenAccess::token`].
-    pub async fn bind_with_tokens(
-        address: SocketAddr,
-        tokens: &[u8],
-        with_options: fn(&str) -> String,
-    ) -> Result<Self, Fault> {
+    pub async fn bind_with_tokens(address: SocketAddr, tokens: &[u8]) -> Result<Self, Fault> {
         let (access, other_tokens) = ListenAccess::of_lines(tokens)?;
         Ok(Self {
             other_tokens,
-            ..Self::bind(address, access, with_options).await?
+            ..Self::bind(address, access).await?
         })
     }
 
@@ -152,7 +140,6 @@ impl FeedListener {
             feed,
             access: self.access,
             other_tokens: self.other_tokens,
-            with_options: self.with_options,
             bodies: BodyReceiver::new(settings),
             crs: settings.measure.scan.crs,
             timeout: event_timeout,
@@ -323,12 +310,12 @@ impl FeedService {
             Ok(Ok(output)) => return Ok(output),
             Ok(Err(fault)) if fault.kind != FaultKind::Fenced => fault,
             // A timeout, or `Fenced`, which means that the feed has ended.
-            _ => Fault::unavailable(
-                "cannot publish the event: the listener is full, or stops; hint: repeat it under the same event id",
-            ),
+            _ => Fault::unavailable(message!(
+                "cannot publish the event: the listener is full, or stops; hint: repeat it under the same event id"
+            )),
         };
 
-        let detail = (self.with_options)(&fault.marked_line());
+        let detail = fault.one_line();
         if fault.kind == FaultKind::Malformed {
             let mut refusal = RequestRefusal::new(StatusCode::UNPROCESSABLE_ENTITY, detail);
             // In a feed, only such an id asks for other id columns.

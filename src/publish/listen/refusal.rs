@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use geoclaim_common::ToMessage;
 use http_body_util::Full;
 use hyper::{
     Response, StatusCode,
@@ -24,32 +25,32 @@ pub(super) struct RequestRefusal {
 }
 
 impl RequestRefusal {
-    pub(super) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
+    pub(super) fn new(status: StatusCode, detail: impl ToMessage) -> Self {
         Self {
             status,
-            detail: detail.into(),
+            detail: detail.to_message().sentence(),
             has_private_id: false,
             allowed: None,
         }
     }
 
-    pub(super) fn bad_request(detail: impl Into<String>) -> Self {
+    pub(super) fn bad_request(detail: impl ToMessage) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
     }
 
-    pub(super) fn unavailable(detail: impl Into<String>) -> Self {
+    pub(super) fn unavailable(detail: impl ToMessage) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     }
 
     pub(super) fn too_slow(timeout: Duration) -> Self {
-        let detail = format!(
+        let detail = message!(
             "cannot receive the body: it has not arrived within {timeout:?}; hint: repeat the request, or raise the timeout of the listener"
         );
         Self::new(StatusCode::REQUEST_TIMEOUT, detail)
     }
 
     pub(super) fn wrong_method(allowed: &'static str) -> Self {
-        let detail = format!("cannot use the method for this path; hint: use one of {allowed}");
+        let detail = message!("cannot use the method for this path; hint: use one of {allowed}");
         Self {
             allowed: Some((ALLOW, allowed)),
             ..Self::new(StatusCode::METHOD_NOT_ALLOWED, detail)
@@ -57,7 +58,9 @@ impl RequestRefusal {
     }
 
     pub(super) fn wrong_encoding() -> Self {
-        let detail = "cannot read the body: it has another compression than gzip; hint: send it with gzip, or uncompressed";
+        let detail = message!(
+            "cannot read the body: it has another compression than gzip; hint: send it with gzip, or uncompressed"
+        );
         Self {
             allowed: Some((ACCEPT_ENCODING, "gzip")),
             ..Self::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail)

@@ -33,8 +33,9 @@ impl RequestedEvent {
             Some("") => return Err(RequestRefusal::wrong_method("POST")),
             Some(rest) if let Some(id) = rest.strip_prefix('/') => change_of_path(head, id)?,
             _ => {
-                let detail =
-                    "cannot find the path; hint: use PUT or DELETE /features/ID, or POST /features";
+                let detail = message!(
+                    "cannot find the path; hint: use PUT or DELETE /features/ID, or POST /features"
+                );
                 return Err(RequestRefusal::new(StatusCode::NOT_FOUND, detail));
             }
         };
@@ -43,7 +44,7 @@ impl RequestedEvent {
             &feature_id,
             limits::FEATURE_ID_BYTES,
         )
-        .map_err(|fault| RequestRefusal::bad_request(fault.detail))?;
+        .map_err(|fault| RequestRefusal::bad_request(fault.message))?;
         check_honoured(&head.headers, crs)?;
         let encoding = if is_deletion {
             BodyEncoding::Plain
@@ -67,15 +68,15 @@ fn change_of_path(head: &Parts, id: &str) -> Result<(String, bool), RequestRefus
     }
     // The query may be the rest of an id, and the path then names another feature.
     if head.uri.query().is_some() {
-        return Err(RequestRefusal::bad_request(
-            "cannot use a URL with a query; hint: write a question mark in an id as %3F",
-        ));
+        return Err(RequestRefusal::bad_request(message!(
+            "cannot use a URL with a query; hint: write a question mark in an id as %3F"
+        )));
     }
     // Clients that join URLs add such slashes, and the request would name another feature.
     if id.starts_with('/') || id.ends_with('/') {
-        return Err(RequestRefusal::bad_request(
-            "cannot use the path: the id in it begins or ends with a slash; hint: remove the slash, or write it as %2F if it belongs to the id",
-        ));
+        return Err(RequestRefusal::bad_request(message!(
+            "cannot use the path: the id in it begins or ends with a slash; hint: remove the slash, or write it as %2F if it belongs to the id"
+        )));
     }
     Ok((
         decoded("the path", id.as_bytes())?,
@@ -86,8 +87,9 @@ fn change_of_path(head: &Parts, id: &str) -> Result<(String, bool), RequestRefus
 /// Does the same for a CloudEvent in the binary mode.
 fn change_of_cloud_event(headers: &HeaderMap) -> Result<(String, bool), RequestRefusal> {
     if media_type(headers).starts_with("application/cloudevents") {
-        let detail =
-            "cannot read a CloudEvent in the structured mode; hint: send it in the binary mode";
+        let detail = message!(
+            "cannot read a CloudEvent in the structured mode; hint: send it in the binary mode"
+        );
         return Err(RequestRefusal::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             detail,
@@ -99,15 +101,15 @@ fn change_of_cloud_event(headers: &HeaderMap) -> Result<(String, bool), RequestR
         // A feature that has left the sender's areas is gone for the receiver too.
         Some("geoclaim.feature.deleted" | "geoclaim.feature.left") => true,
         _ => {
-            return Err(RequestRefusal::bad_request(
-                "cannot use the header ce-type: it is missing or unknown; hint: send geoclaim.feature.upsert or geoclaim.feature.deleted",
-            ));
+            return Err(RequestRefusal::bad_request(message!(
+                "cannot use the header ce-type: it is missing or unknown; hint: send geoclaim.feature.upsert or geoclaim.feature.deleted"
+            )));
         }
     };
     let id = attribute(headers, "ce-subject")?.ok_or_else(|| {
-        RequestRefusal::bad_request(
-            "cannot find the header ce-subject; hint: send the id of the feature in it",
-        )
+        RequestRefusal::bad_request(message!(
+            "cannot find the header ce-subject; hint: send the id of the feature in it"
+        ))
     })?;
     Ok((id, is_deletion))
 }
@@ -141,7 +143,7 @@ fn metadata_of(headers: &HeaderMap) -> Result<EventMetadata, RequestRefusal> {
 
     metadata
         .validate()
-        .map_err(|fault| RequestRefusal::bad_request(fault.detail))?;
+        .map_err(|fault| RequestRefusal::bad_request(fault.message))?;
     Ok(metadata)
 }
 
@@ -151,7 +153,7 @@ fn attribute(headers: &HeaderMap, name: &str) -> Result<Option<String>, RequestR
     match (values.next(), values.next()) {
         (Some(value), None) => decoded(name, value.as_bytes()).map(Some),
         (None, _) => Ok(None),
-        _ => Err(RequestRefusal::bad_request(format!(
+        _ => Err(RequestRefusal::bad_request(message!(
             "cannot use the header {name}: the request has several; hint: send it once"
         ))),
     }
@@ -159,7 +161,7 @@ fn attribute(headers: &HeaderMap, name: &str) -> Result<Option<String>, RequestR
 
 fn decoded(what: &str, encoded: &[u8]) -> Result<String, RequestRefusal> {
     let text = percent_decode(encoded).decode_utf8().map_err(|_| {
-        RequestRefusal::bad_request(format!(
+        RequestRefusal::bad_request(message!(
             "cannot decode {what}: it is not UTF-8; hint: percent-encode its bytes in UTF-8"
         ))
     })?;
@@ -177,13 +179,13 @@ fn check_honoured(headers: &HeaderMap, crs: BodyCrs) -> Result<(), RequestRefusa
             "content-range" => "Content-Range",
             // In this header, even EPSG:4326 means another order of the axes than GeoJSON has.
             "content-crs" if is_projected || !value.to_str().is_ok_and(is_crs84) => {
-                return Err(RequestRefusal::bad_request(
-                    "cannot honour the header Content-Crs: only CRS84 is accepted, at a listener without --crs; hint: leave it out, send longitude or easting first, and name another CRS in the member crs or with --crs",
-                ));
+                return Err(RequestRefusal::bad_request(message!(
+                    "cannot honour the header Content-Crs: only CRS84 is accepted, at a listener without --crs; hint: leave it out, send longitude or easting first, and name another CRS in the member crs or with --crs"
+                )));
             }
             _ => continue,
         };
-        return Err(RequestRefusal::bad_request(format!(
+        return Err(RequestRefusal::bad_request(message!(
             "cannot honour the header {name}: the listener replaces or deletes a whole feature, whatever it was before; hint: leave it out, and order changes with ce-version"
         )));
     }
@@ -211,7 +213,9 @@ fn encoding_of_json(headers: &HeaderMap) -> Result<BodyEncoding, RequestRefusal>
         _ if is_json => Err(RequestRefusal::wrong_encoding()),
         _ => Err(RequestRefusal::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "cannot read the body: it has another type than JSON; hint: send GeoJSON with Content-Type: application/geo+json",
+            message!(
+                "cannot read the body: it has another type than JSON; hint: send GeoJSON with Content-Type: application/geo+json"
+            ),
         )),
     }
 }

@@ -72,12 +72,10 @@ pub(super) struct TablePlan {
 
 /// Lets the error of a table that is not found name the list of tables, instead of the setting for a single one.
 pub(super) fn about_tables(fault: Fault) -> Fault {
-    match Setting::split(&fault.detail) {
-        (sentence, settings) if settings == [Setting::InputLayer] => {
-            Fault::new(fault.kind, sentence).about(Setting::Tables)
-        }
-        _ => fault,
+    if fault.settings() != [Setting::InputLayer] {
+        return fault;
     }
+    Fault::new(fault.kind, fault.message.without_settings()).about(Setting::Tables)
 }
 
 impl PublishJob {
@@ -170,13 +168,15 @@ impl PublishTablesJob {
         let names = TableNames::parse(&self.tables)?;
         let connection = self.job.connection.for_tables();
         if connection.template()?.is_none() {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot publish several tables to the topic {}: each needs its own; hint: put {TABLE_PLACEHOLDER} into its name, such as agency.{TABLE_PLACEHOLDER}",
                 connection.topic_name()
             )).about(Setting::Topic));
         }
         if !self.job.deleted.is_empty() {
-            let detail = "cannot delete named features in several tables: an id is that of one topic; hint: name that topic";
+            let detail = message!(
+                "cannot delete named features in several tables: an id is that of one topic; hint: name that topic"
+            );
             return Err(Fault::configuration(detail).about(Setting::Delete));
         }
         let sources: Vec<_> = match &mut self.job.input {
@@ -255,7 +255,7 @@ impl TablePlan {
             };
             let opened = tokio::select! {
                 biased;
-                () = shutdown.clone() => Err(Fault::unavailable(format!(
+                () = shutdown.clone() => Err(Fault::unavailable(message!(
                     "cannot publish the table {table:?}: the job was stopped before it; hint: run the job again"
                 ))),
                 opened = opening => opened,
@@ -301,10 +301,11 @@ impl PublishedTable {
     /// Returns an error if its job has ended with one.
     pub fn check(&self) -> Result<(), Fault> {
         match &self.failure {
-            Some(fault) => Err(
-                Fault::new(fault.kind, format!("{}: {}", self.topic, fault.detail))
-                    .caused_by(fault),
-            ),
+            Some(fault) => Err(Fault::new(
+                fault.kind,
+                message!("{}: {}", self.topic, fault.message),
+            )
+            .caused_by(fault)),
             None => Ok(()),
         }
     }

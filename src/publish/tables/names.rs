@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use geoclaim_common::{Fault, Setting};
+use geoclaim_common::{Fault, Setting, ToMessage};
 use geoclaim_producer::plumbing::{columns_by_table, listed, split_column};
 use geoclaim_shard::plumbing::is_table_name;
 
@@ -12,8 +12,8 @@ pub(super) struct TableNames {
     pub(super) aliases: Vec<String>,
 }
 
-fn refused(table: &str, problem: &str) -> Fault {
-    Fault::configuration(format!("cannot publish the table {table:?}: {problem}"))
+fn refused(table: &str, problem: impl ToMessage) -> Fault {
+    Fault::configuration(message!("cannot publish the table {table:?}: {problem}"))
         .about(Setting::Tables)
 }
 
@@ -21,7 +21,7 @@ impl TableNames {
     /// Reads entries of the form `NAME` or `NAME=ALIAS`.
     pub(super) fn parse(entries: &[String]) -> Result<Self, Fault> {
         if entries.is_empty() {
-            let detail = "cannot choose the tables: the list is empty; hint: name one";
+            let detail = message!("cannot choose the tables: the list is empty; hint: name one");
             return Err(Fault::configuration(detail).about(Setting::Tables));
         }
 
@@ -35,7 +35,9 @@ impl TableNames {
             if !is_table_name(&alias) {
                 return Err(refused(
                     &name,
-                    "in a topic, its name can only have letters, digits, _ and -; hint: give it another one, as NAME=ALIAS",
+                    message!(
+                        "in a topic, its name can only have letters, digits, _ and -; hint: give it another one, as NAME=ALIAS"
+                    ),
                 ));
             }
             // Files and layers ignore the case. An option must not mean two tables either.
@@ -43,7 +45,9 @@ impl TableNames {
             if !folded_aliases.insert(alias.to_lowercase()) || is_taken(&name) || is_taken(&alias) {
                 return Err(refused(
                     &name,
-                    "another table of the list has the same name, if case is ignored; hint: name each table once, and give one of the two another name, as NAME=ALIAS",
+                    message!(
+                        "another table of the list has the same name, if case is ignored; hint: name each table once, and give one of the two another name, as NAME=ALIAS"
+                    ),
                 ));
             }
             names.push(name);
@@ -57,7 +61,7 @@ impl TableNames {
         let mut tables = self.names.iter().zip(&self.aliases);
         let found = tables.find(|(name, alias)| *name == table || *alias == table);
         found.map(|(_, alias)| alias).ok_or_else(|| {
-            let problem = format!(
+            let problem = message!(
                 "it is none of {}; hint: name one of them",
                 listed(&self.aliases)
             );

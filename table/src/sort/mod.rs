@@ -232,7 +232,7 @@ impl RowSort {
 }
 
 fn sort_failed(cause: &dyn std::fmt::Display) -> Fault {
-    Fault::unavailable(format!("cannot sort the rows: {cause}"))
+    Fault::unavailable(message!("cannot sort the rows: {cause}"))
 }
 
 /// Returns what orders rows with equal keys: the id, the rank, and the order of their arrival.

@@ -40,7 +40,10 @@ fn feature_of(wkb: &[u8]) -> Result<Bytes, String> {
         value: Some(&event.to_string().into()),
         headers: &[],
     };
-    match convert(&record, &[], &Default::default())?.change {
+    match convert(&record, &[], &Default::default())
+        .map_err(|why| why.to_string())?
+        .change
+    {
         ForeignChange::Feature(feature) => Ok(feature.body),
         other => panic!("a new row is no feature: {other:?}"),
     }

@@ -247,7 +247,7 @@ fn run_every_command(topic: &str, before: &str) {
     let trim = |user: &Tenant| delete_records(&user.settings(), topic, &[(0, 0)].into());
     trim(user).unwrap();
     let denied = trim(tenant.be("sweep", "topic TOPIC: Delete")).unwrap_err();
-    assert!(denied.detail.contains("grant Delete"), "{denied}");
+    assert!(denied.to_string().contains("grant Delete"), "{denied}");
 
     // The second run reads its ledger from the output topic.
     for n in 0..2 {

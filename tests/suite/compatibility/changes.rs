@@ -48,7 +48,7 @@ pub async fn assert_continues(data: &Connection, group: &str, clips: bool) {
     ];
     for (selection, cause) in others {
         let refusal = follow(data, group, selection, &mut held).await.unwrap_err();
-        assert!(refusal.detail.contains(cause), "{refusal}");
+        assert!(refusal.to_string().contains(cause), "{refusal}");
     }
     let count = follow(data, group, (areas(), clips), &mut held).await;
     assert_eq!(count, Ok(4), "spring, well, lake and road");

@@ -109,7 +109,7 @@ async fn a_writer_that_has_given_up_tries_a_new_client_for_later_records() {
     cluster.request_errors(RDKafkaApiKey::Produce, &[fatal; 6]);
 
     let fault = sink.send(record(0)).await.acknowledged().await.unwrap_err();
-    assert!(fault.detail.contains("5 times in a row"), "{fault}");
+    assert!(fault.to_string().contains("5 times in a row"), "{fault}");
     sink.send(record(1)).await.acknowledged().await.unwrap();
     assert_eq!(values(&settings, "t").await, [1]);
 }
@@ -219,7 +219,7 @@ async fn a_transaction_ends_although_the_group_has_lost_its_coordinator() {
         let fault = written.unwrap_err();
         println!("{fault}");
         assert_eq!(fault.kind, FaultKind::Unavailable);
-        if fault.detail.contains("does not answer") {
+        if fault.to_string().contains("does not answer") {
             break;
         }
         assert!(attempt < 3, "no write waits for the coordinator");
@@ -267,7 +267,7 @@ async fn a_dead_letter_that_cannot_be_written_stops_the_consumer_before_its_offs
     let watermark = source.watermark();
     let fault = consumer.run(source).await.unwrap_err();
     assert!(
-        fault.detail.contains("cannot write the dead letter"),
+        fault.to_string().contains("cannot write the dead letter"),
         "{fault}"
     );
     assert!(

@@ -128,7 +128,7 @@ async fn a_sweep_that_allows_no_time_for_a_delivery_ends_the_run_at_once() {
     assert!(
         fault.kind == FaultKind::Configuration
             && fault
-                .detail
+                .to_string()
                 .contains("run the sweep once with a longer publish deadline"),
         "{fault}"
     );

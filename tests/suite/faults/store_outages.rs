@@ -272,7 +272,7 @@ async fn a_body_that_is_replaced_while_it_is_read_is_refused() {
     let store: Store = Arc::new(FaultyStore::new(pieces, script));
     let fetched = fetch(&store, body.claim(), BodyDestination::Memory).await;
     let fault = fetched.map(drop).unwrap_err();
-    assert!(fault.detail.contains("recondition"), "{fault}");
+    assert!(fault.to_string().contains("recondition"), "{fault}");
     let again = fetch(&inner, body.claim(), BodyDestination::Memory).await;
     assert_eq!(again.map(drop).unwrap_err().kind, FaultKind::Corrupt);
 }
@@ -291,7 +291,7 @@ async fn a_body_that_arrives_byte_by_byte_ends_with_a_timeout() {
         .await
         .unwrap_err();
     assert!(
-        fault.kind == FaultKind::Unavailable && fault.detail.contains("timeout"),
+        fault.kind == FaultKind::Unavailable && fault.to_string().contains("timeout"),
         "{fault}"
     );
 }

@@ -79,7 +79,7 @@ async fn crash(table: &HandlerTable, site: &Site, strip: Strip) {
         Err(Fault::configuration("crashed"))
     };
     let job = table.checking(site, strip, crash).until_end();
-    assert_eq!(job.await.unwrap_err().detail, "crashed");
+    assert_eq!(job.await.unwrap_err().to_string(), "crashed");
 }
 
 /// Publishes one feature with a stored body in [`MIDDLE`]. Only that body shows that it misses a filter.

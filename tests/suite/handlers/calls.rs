@@ -134,7 +134,9 @@ async fn a_job_that_stops_while_it_retries_names_the_feature() {
     assert!(consumed.notices.iter().any(names), "{consumed:?}");
     let fault = consumed.check().unwrap_err();
     assert!(
-        fault.detail.contains(r#""b": a constraint is violated"#),
+        fault
+            .to_string()
+            .contains(r#""b": a constraint is violated"#),
         "{fault}"
     );
     assert!(table.follow(&site, WEST).await.contains("b1"));
@@ -231,7 +233,7 @@ async fn a_batch_that_its_job_has_not_waited_for_cannot_be_committed() {
     drop(batches);
     job.await.unwrap().unwrap_err();
     let fault = batch.try_commit().await.unwrap_err();
-    assert!(fault.detail.contains(r#"["a"]"#), "{fault}");
+    assert!(fault.to_string().contains(r#"["a"]"#), "{fault}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -244,7 +246,7 @@ async fn only_a_closure_takes_concurrent_calls_and_only_a_possible_number() {
         (site.job("c.gpkg"), 2),
     ] {
         let fault = job.concurrent_calls(calls).await.unwrap_err();
-        assert!(fault.detail.contains("concurrent calls"), "{fault}");
+        assert!(fault.to_string().contains("concurrent calls"), "{fault}");
     }
 }
 
@@ -272,7 +274,7 @@ async fn a_constructed_event_has_the_feature_that_a_job_delivers() {
     let delivered = Vec::from_iter(table.events.lock().drain(..).map(|it| it.feature));
     assert_eq!(delivered, made.map(|it| it.feature));
     let fault = RegionEvent::upsert(NewFeature::without_geometry(7, ()).unwrap()).unwrap_err();
-    assert!(fault.detail.contains("give it a geometry"), "{fault}");
+    assert!(fault.to_string().contains("give it a geometry"), "{fault}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

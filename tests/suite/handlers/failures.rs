@@ -71,7 +71,10 @@ async fn a_handler_that_panics_at_a_row_of_the_state_ends_its_job() {
     site.snapshot_and_trim().await;
     let job = HandlerTable::default().checking(&site, WEST, |_| panic!("a fault of the handler"));
     let fault = job.until_end().await.unwrap_err();
-    assert!(fault.detail.contains("a fault of the handler"), "{fault}");
+    assert!(
+        fault.to_string().contains("a fault of the handler"),
+        "{fault}"
+    );
 }
 
 /// Applies each event id once. While it is broken, it rejects the event `a1`.

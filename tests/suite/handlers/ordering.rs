@@ -174,7 +174,7 @@ async fn a_wrong_number_of_effects_is_an_error_and_commits_nothing() {
         let job = site.data.consume_into(Surplus(surplus)).ordered(is_ordered);
         let fault = job.group("surplus").until_end().await.unwrap_err();
         assert!(
-            fault.detail.contains("one effect for each change"),
+            fault.to_string().contains("one effect for each change"),
             "{fault}"
         );
     }

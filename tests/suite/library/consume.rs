@@ -130,7 +130,7 @@ async fn a_wrong_sink_is_refused_without_its_password() {
                 (fault.kind, fault.settings()[0]),
                 (FaultKind::Configuration, Setting::Sink)
             );
-            assert!(!fault.detail.contains("hunter2"), "{fault}");
+            assert!(!fault.to_string().contains("hunter2"), "{fault}");
         }
     }
 }

@@ -64,8 +64,8 @@ async fn answer(task: &str) -> String {
         Ok(connection) => connection,
         Err(fault) => {
             assert_eq!(fault.kind, FaultKind::Configuration);
-            assert_eq!(shard.unwrap_err().detail, fault.detail);
-            return fault.detail;
+            assert_eq!(shard.unwrap_err().to_string(), fault.to_string());
+            return fault.to_string();
         }
     };
     let shard = shard.unwrap();
@@ -83,7 +83,7 @@ async fn answer(task: &str) -> String {
     let source = Source::bytes("points", point("ferry", 1.0, 1.0));
     match connection.publish([source]).create_topic(1).await {
         Ok(published) => format!("{} published", published.report.published),
-        Err(fault) => fault.detail,
+        Err(fault) => fault.to_string(),
     }
 }
 

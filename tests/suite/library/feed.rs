@@ -54,7 +54,7 @@ async fn events_keep_their_order_and_an_invalid_one_costs_only_itself() {
             .await
             .unwrap_err();
         assert!(
-            fault.kind == FaultKind::Malformed && fault.detail.contains(cause),
+            fault.kind == FaultKind::Malformed && fault.to_string().contains(cause),
             "{fault}"
         );
     }
@@ -74,7 +74,10 @@ async fn events_keep_their_order_and_an_invalid_one_costs_only_itself() {
 
     drop(feed);
     let fault = job.await.unwrap().unwrap_err();
-    assert!(fault.detail.contains("cannot publish 2 of 7"), "{fault}");
+    assert!(
+        fault.to_string().contains("cannot publish 2 of 7"),
+        "{fault}"
+    );
     let done = status.now();
     assert_eq!(
         (done.report.published, done.report.stored, done.deleted),

@@ -75,7 +75,7 @@ async fn a_receipt_waits_only_for_the_events_of_its_own_feature() {
         ["b@6", "a@1", "a@2", "a@3", "a@4", "a@5", "a@gone"]
     );
     let refusal = without_id.durable().await.unwrap_err();
-    assert!(refusal.detail.contains("has no id"), "{refusal}");
+    assert!(refusal.to_string().contains("has no id"), "{refusal}");
     let report = published.report;
     assert_eq!((report.read, report.published, report.rejected), (8, 6, 2));
 }
@@ -110,7 +110,7 @@ async fn an_outage_fails_its_events_for_good_and_the_feed_goes_on() {
         let failed = feed.send(point("a", 1, LARGE)).await.unwrap();
         let fault = failed.durable().await.unwrap_err();
         assert_eq!(fault.kind, FaultKind::Unavailable);
-        assert!(fault.detail.contains("store"), "{fault}");
+        assert!(fault.to_string().contains("store"), "{fault}");
 
         is_held.store(false, Ordering::Relaxed);
         // On a busy machine, an attempt can miss the short timeout.
@@ -249,6 +249,6 @@ async fn a_timeout_that_could_not_hold_is_refused() {
     ] {
         let fault = job.open().await.unwrap_err();
         assert_eq!(fault.kind, FaultKind::Configuration);
-        assert!(fault.detail.contains(cause), "{fault}");
+        assert!(fault.to_string().contains(cause), "{fault}");
     }
 }

@@ -50,7 +50,8 @@ async fn a_sweep_refuses_to_run_without_the_topics_that_a_consumer_writes() {
     };
     let refused = refusal(&referrers).await.unwrap();
     assert!(
-        refused.contains("library-letters") && refused.contains("library-output"),
+        refused.to_string().contains("library-letters")
+            && refused.to_string().contains("library-output"),
         "{refused}"
     );
     referrers.also_topics = vec!["library-letters".into(), "library-output".into()];
@@ -78,7 +79,11 @@ async fn a_ledger_must_outlive_the_records_of_plain_topics() {
     };
     let fault = job(7).await.unwrap_err();
     assert!(
-        fault.message().contains("would be applied twice"),
+        fault
+            .message
+            .without_settings()
+            .to_string()
+            .contains("would be applied twice"),
         "{fault}"
     );
     assert_eq!(fault.settings(), [Setting::LedgerRetention]);

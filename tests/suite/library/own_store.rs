@@ -66,7 +66,7 @@ async fn each_job_of_a_dataset_uses_the_client_and_a_copy_remembers_only_a_real_
     }
     assert!(!std::fs::exists(unused).unwrap());
     let fault = PullJob::of_copy(&*first).await.unwrap_err();
-    assert!(fault.detail.contains("its own client"), "{fault}");
+    assert!(fault.to_string().contains("its own client"), "{fault}");
     assert!(
         PullJob::of_copy(&*second)
             .verify()
@@ -105,7 +105,10 @@ async fn each_job_of_a_stream_uses_the_client() {
     };
     let mut referrers = Referrers::default();
     let refused = sweep(&referrers).await.unwrap().report.refused.unwrap();
-    assert!(refused.contains("lifecycle is unknown"), "{refused}");
+    assert!(
+        refused.to_string().contains("lifecycle is unknown"),
+        "{refused}"
+    );
     referrers.lifecycle = Some(Lifecycle::Never);
     assert_eq!(sweep(&referrers).await.unwrap().report.refused, None);
     assert!(
@@ -138,7 +141,7 @@ async fn a_copy_without_one_of_its_bodies_fails_its_check() {
     assert_eq!(consumed.gap, Some(CopyGap::FailedFeatures));
     let fault = consumed.check().unwrap_err();
     assert!(
-        fault.detail.contains("features could not be applied"),
+        fault.to_string().contains("features could not be applied"),
         "{fault}"
     );
 }

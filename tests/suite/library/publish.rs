@@ -60,17 +60,30 @@ async fn incomplete_input_is_an_error_and_deletes_nothing() {
     let fault = data.publish(damaged()).delete_missing().await.unwrap_err();
     assert!(
         fault
-            .message()
+            .message
+            .without_settings()
+            .to_string()
             .starts_with("cannot publish 1 of 2 features: damaged:2:1"),
         "{fault}"
     );
     assert_eq!(fault.settings(), [Setting::IdRule]);
     let missing = [Source::file(folder.path().join("none.geojson"))];
     let fault = data.publish(missing).delete_missing().await.unwrap_err();
-    assert!(fault.message().contains("none.geojson"), "{fault}");
+    assert!(
+        fault
+            .message
+            .without_settings()
+            .to_string()
+            .contains("none.geojson"),
+        "{fault}"
+    );
     let fault = data.publish([]).delete_missing().await.unwrap_err();
     assert!(
-        fault.message().contains("the input has no features"),
+        fault
+            .message
+            .without_settings()
+            .to_string()
+            .contains("the input has no features"),
         "{fault}"
     );
 
@@ -83,7 +96,11 @@ async fn incomplete_input_is_an_error_and_deletes_nothing() {
     let job = data.publish(damaged()).on_problem(|_| {});
     let fault = job.delete_missing().await.unwrap_err();
     assert!(
-        fault.message().contains("not all features were published"),
+        fault
+            .message
+            .without_settings()
+            .to_string()
+            .contains("not all features were published"),
         "{fault}"
     );
 
@@ -141,7 +158,14 @@ async fn a_partial_export_deletes_no_more_than_the_limit() {
         .max_delete("50%".parse().unwrap())
         .await
         .unwrap_err();
-    assert!(fault.message().contains("lacks 3 of 4"), "{fault}");
+    assert!(
+        fault
+            .message
+            .without_settings()
+            .to_string()
+            .contains("lacks 3 of 4"),
+        "{fault}"
+    );
     assert_eq!(fault.settings(), [Setting::MaxDelete]);
     let fault = publish(&all[..1]).await.unwrap_err();
     assert_eq!(fault.settings(), [Setting::MaxDelete]);
@@ -166,7 +190,14 @@ async fn a_topic_refuses_another_writer_until_it_is_handed_over() {
     assert_eq!(refusal.kind, FaultKind::Configuration);
     assert_eq!(refusal.settings(), [Setting::Writer]);
     let rejection = data.publish(points(&[("b", 2)])).await.unwrap_err();
-    assert!(rejection.message().contains("\"b\" is new"), "{rejection}");
+    assert!(
+        rejection
+            .message
+            .without_settings()
+            .to_string()
+            .contains("\"b\" is new"),
+        "{rejection}"
+    );
 
     data.hand_over("changes").await.unwrap();
     assert!(data.feed().0.open().await.is_ok());

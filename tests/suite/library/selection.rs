@@ -63,7 +63,7 @@ async fn a_consumer_follows_new_areas_and_filters_and_keeps_its_rows_at_a_wrong_
     let is_refusal =
         |it: &Notice| matches!(it, Notice::SelectionKept { cause, .. } if cause.contains("typo"));
     let refusal = status.caught_up().await.unwrap_err();
-    assert!(refusal.detail.contains("typo"), "{refusal}");
+    assert!(refusal.to_string().contains("typo"), "{refusal}");
     wait_until("a refusal", || status.now().notices.iter().any(is_refusal));
     assert_eq!(numbers(&file), "2345");
     // More changes in a row than a job accepts from a rival consumer.
@@ -80,7 +80,7 @@ async fn a_consumer_follows_new_areas_and_filters_and_keeps_its_rows_at_a_wrong_
     std::fs::write(&areas, triangle).unwrap();
     let both = job().areas_file(areas).unwrap().selection(&handle);
     let refused = both.until_end().await.unwrap_err();
-    assert!(refused.detail.contains("a file of areas"), "{refused}");
+    assert!(refused.to_string().contains("a file of areas"), "{refused}");
 
     let (changes, _batches) = connection.changes("group", AreaSet::world());
     let refused = changes.selection(&handle).until_end().await.unwrap_err();

@@ -90,7 +90,10 @@ async fn a_group_of_a_shard_goes_on_with_either_crate_without_a_resync() {
 fn assert_names_the_other_crate<T>(result: Result<T, Fault>) {
     let fault = result.map(drop).unwrap_err();
     assert_eq!(fault.kind, FaultKind::Configuration, "{fault}");
-    assert!(fault.detail.contains("use the crate `geoclaim`"), "{fault}");
+    assert!(
+        fault.to_string().contains("use the crate `geoclaim`"),
+        "{fault}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,8 +199,8 @@ fn only_geoclaim_reads_areas_in_other_formats() {
     ));
 
     let missing = shard::read_areas(folder.path().join("mistyped.geojson")).unwrap_err();
-    assert!(missing.detail.contains("os error 2"), "{missing}");
-    assert!(!missing.detail.contains("other formats"), "{missing}");
+    assert!(missing.to_string().contains("os error 2"), "{missing}");
+    assert!(!missing.to_string().contains("other formats"), "{missing}");
 }
 
 #[test]

@@ -69,7 +69,7 @@ async fn each_kind_of_geometry_returns_exactly_from_a_stream_and_from_a_dataset(
         assert!(
             unfit
                 .unwrap_err()
-                .detail
+                .to_string()
                 .contains("feature \"10\": invalid type")
         );
     }
@@ -113,7 +113,7 @@ async fn heights_and_absent_parts_return_as_far_as_the_types_hold_them() {
         found[0]
             .geometry()
             .unwrap_err()
-            .detail
+            .to_string()
             .contains("no ISO WKB")
     );
 }
@@ -139,7 +139,7 @@ fn values_that_geojson_cannot_hold_are_refused_with_their_cause() {
     ] {
         let fault = made.unwrap_err();
         assert!(
-            fault.kind == FaultKind::Malformed && fault.detail.contains(cause),
+            fault.kind == FaultKind::Malformed && fault.to_string().contains(cause),
             "{fault}"
         );
     }

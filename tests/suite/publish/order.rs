@@ -318,7 +318,7 @@ async fn a_store_that_ignores_the_condition_of_a_create_is_found_out_at_the_star
     let inner: Store = Arc::new(careless);
     let fault = store::check_creates(&inner).await.unwrap_err();
     assert!(
-        fault.kind == FaultKind::Configuration && fault.detail.contains("ignores it"),
+        fault.kind == FaultKind::Configuration && fault.to_string().contains("ignores it"),
         "{fault}"
     );
     assert_eq!(

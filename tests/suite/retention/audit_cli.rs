@@ -217,7 +217,10 @@ async fn an_audit_finds_a_store_that_ignores_conditions_or_forbids_something() {
             .collect::<Vec<_>>(),
         ["conditional create"]
     );
-    assert!(careless[0].detail.contains("If-None-Match"), "{careless:?}");
+    assert!(
+        careless[0].detail.to_string().contains("If-None-Match"),
+        "{careless:?}"
+    );
     let down = audit(|op, _, _| {
         if op == Operation::Head {
             Behaviour::Unavailable

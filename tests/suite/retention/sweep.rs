@@ -124,7 +124,7 @@ pub(crate) async fn run(sweep: Sweep) -> SweepReport {
 pub(crate) async fn refuses(scene: &AgedStore, bodies: &[&Body], sweep: Sweep, words: &str) {
     let report = run(sweep).await;
     let refused = report.refused.unwrap_or_default();
-    assert!(refused.contains(words), "{refused}");
+    assert!(refused.to_string().contains(words), "{refused}");
     assert_eq!(report.deleted, 0);
     assert!(bodies.iter().all(|body| scene.has(body)));
 }

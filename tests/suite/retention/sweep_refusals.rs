@@ -196,7 +196,7 @@ async fn a_last_look_that_fails_ends_the_sweep_and_the_next_one_goes_on() {
         ..scene.sweep(true, &log)
     };
     let report = run(sweep()).await;
-    let refused = report.refused.as_deref().unwrap_or_default();
+    let refused = report.refused.clone().unwrap_or_default().to_string();
     assert!(
         refused.contains("503") && report.deleted == 0 && scene.has(&orphan),
         "{report:?}"

@@ -279,7 +279,13 @@ async fn snapshots_that_a_sweep_does_not_read_stop_it_until_their_topic_is_forgo
         counters: Arc::default(),
     };
     let report = by_hand.run(std::future::pending()).await.unwrap();
-    assert!(report.refused.unwrap().contains("have snapshots"));
+    assert!(
+        report
+            .refused
+            .unwrap()
+            .to_string()
+            .contains("have snapshots")
+    );
 
     let deleted = scene.store.path().join("state/deleted-topic");
     fs::create_dir(&deleted).unwrap();

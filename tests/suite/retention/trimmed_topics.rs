@@ -155,7 +155,12 @@ async fn a_local_topic_behaves_as_kafka_after_trimming_and_keeps_its_end() {
     }
     assert_eq!(topic.begin(&ReplayFrom::Start).unwrap(), 2);
     let fault = topic.begin(&ReplayFrom::Offsets([(0, 1)].into()));
-    assert!(fault.unwrap_err().detail.contains("offsets 2 to 5, not 1"));
+    assert!(
+        fault
+            .unwrap_err()
+            .to_string()
+            .contains("offsets 2 to 5, not 1")
+    );
     let fault = topic.read_range(1..4, &mut |_| Ok(())).unwrap_err();
     assert_eq!(fault.kind, FaultKind::Unavailable);
 
@@ -178,7 +183,7 @@ async fn a_range_is_read_exactly_or_not_at_all() {
     for range in [1..4, 3..7] {
         let fault = offsets_in(&kafka, &topic, range).unwrap_err();
         assert_eq!(fault.kind, FaultKind::Unavailable);
-        assert!(fault.detail.contains("deleted before they were read"));
+        assert!(fault.to_string().contains("deleted before they were read"));
     }
 
     let mut config = ClientConfig::new();

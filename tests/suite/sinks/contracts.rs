@@ -194,7 +194,7 @@ async fn a_group_of_a_file_topic_has_one_member_and_a_replay_needs_none() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t.topic");
     let fault = FileTopic::open(&path).unwrap_err();
-    assert!(fault.detail.contains("no such file"), "{fault}");
+    assert!(fault.to_string().contains("no such file"), "{fault}");
     let topic = FileTopic::create(&path)
         .unwrap()
         .source_settings(SourceSettings {
@@ -208,7 +208,10 @@ async fn a_group_of_a_file_topic_has_one_member_and_a_replay_needs_none() {
     let open = |topic: FileTopic| topic.into_source(Arc::new(PassThroughPrefilter));
     let mut first = open(topic.clone()).unwrap();
     let fault = open(topic.clone()).unwrap_err();
-    assert!(fault.detail.contains("another process reads it"), "{fault}");
+    assert!(
+        fault.to_string().contains("another process reads it"),
+        "{fault}"
+    );
     while let Some(event) = first.next().await {
         drop(event);
     }
@@ -223,7 +226,10 @@ async fn a_group_of_a_file_topic_has_one_member_and_a_replay_needs_none() {
     assert_eq!(record.ticket.offset(), 1);
     let wrong = ReplayFrom::Offsets([(0, 4)].into());
     let fault = open(topic.replay(wrong)).unwrap_err();
-    assert!(fault.detail.contains("it has offsets 0 to 3"), "{fault}");
+    assert!(
+        fault.to_string().contains("it has offsets 0 to 3"),
+        "{fault}"
+    );
 }
 
 #[test]
@@ -232,7 +238,10 @@ fn a_file_that_is_no_topic_is_refused_and_stays_as_it_is() {
     let path = folder.path().join("notes.topic");
     std::fs::write(&path, "my notes").unwrap();
     let fault = FileTopic::open(&path).unwrap_err();
-    assert!(fault.detail.contains("file is not a database"), "{fault}");
+    assert!(
+        fault.to_string().contains("file is not a database"),
+        "{fault}"
+    );
     assert_eq!(std::fs::read(&path).unwrap(), b"my notes");
 }
 

@@ -148,7 +148,7 @@ async fn unusable_names_are_refused(database: SinkDatabase) {
     for (name, cause) in names {
         let fault = database.layer(name).await.unwrap_err();
         assert!(
-            fault.kind == FaultKind::Configuration && fault.detail.contains(cause),
+            fault.kind == FaultKind::Configuration && fault.to_string().contains(cause),
             "{name}: {fault}"
         );
     }
@@ -162,7 +162,7 @@ async fn a_table_of_the_user_is_not_touched(database: SinkDatabase) {
         database.query(&format!("CREATE TABLE {layer} AS SELECT 7 AS own"));
         let fault = database.layer(layer).await.unwrap_err();
         assert!(
-            fault.detail.contains("geoclaim has not created it"),
+            fault.to_string().contains("geoclaim has not created it"),
             "{fault}"
         );
         assert_eq!(database.query(&format!("SELECT * FROM {layer}")), "7");
@@ -351,5 +351,8 @@ async fn schemas_are_created_and_share_postgis_in_public() {
     assert_eq!(database.query(schema), "public");
     database.query("ALTER TABLE roads DROP COLUMN geom_z");
     let fault = database.layer("roads").await.unwrap_err();
-    assert!(fault.detail.contains("drop the table roads"), "{fault}");
+    assert!(
+        fault.to_string().contains("drop the table roads"),
+        "{fault}"
+    );
 }

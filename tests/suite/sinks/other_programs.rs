@@ -183,7 +183,7 @@ async fn a_lost_session_names_the_mode_that_a_pooler_needs() {
         .apply(Arc::new(vec![polygon(2, false)]))
         .await
         .unwrap_err();
-    let is_advised = fault.detail.contains("pool_mode=session");
+    let is_advised = fault.to_string().contains("pool_mode=session");
     assert!(
         fault.kind == FaultKind::Configuration && is_advised,
         "{fault}"

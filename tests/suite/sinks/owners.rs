@@ -163,7 +163,7 @@ async fn no_event_and_no_load_touches_the_row_of_another_owner(database: SinkDat
     let moves = vec![BookmarkMove::new(Bookmark::new(0, 0, 5, 1), 0)];
     assert!(second.move_bookmarks("t", moves).await.unwrap());
     let owners = LayerOwners::of(database.url());
-    let ambiguous = owners.remove("c").await.unwrap_err().detail;
+    let ambiguous = owners.remove("c").await.unwrap_err().to_string();
     assert!(
         ambiguous.contains("several owners have this name"),
         "{ambiguous}"

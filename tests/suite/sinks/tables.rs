@@ -123,7 +123,7 @@ async fn concurrent_sinks_create_the_tables_once_and_refuse_a_newer_schema() {
     database.query("UPDATE geoclaim_schema SET version = 1000");
     let fault = PostgisSink::open(&url, "c").await.unwrap_err();
     assert!(
-        fault.kind == FaultKind::Configuration && fault.detail.contains("version 1000"),
+        fault.kind == FaultKind::Configuration && fault.to_string().contains("version 1000"),
         "{fault}"
     );
 }
@@ -301,7 +301,11 @@ async fn statements_of_an_embedder_are_in_the_same_transaction() {
     );
     let refused = vec![change("h", "e3", None, 1), change("h", "bad", None, 1)];
     let fault = sink.apply(Arc::new(refused)).await.unwrap_err();
-    assert_eq!(fault.detail, "no", "the fault must be that of the hook");
+    assert_eq!(
+        fault.to_string(),
+        "no",
+        "the fault must be that of the hook"
+    );
     assert_eq!(
         database.query("SELECT string_agg(event, ',' ORDER BY event) FROM tally"),
         "e1,e2"

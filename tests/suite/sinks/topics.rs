@@ -116,7 +116,7 @@ async fn a_topic_keeps_the_contract_of_a_sink_and_is_its_own_ledger() {
         .await
         .unwrap_err();
     assert!(
-        fault.kind == FaultKind::Fenced && fault.detail.contains("transactional id"),
+        fault.kind == FaultKind::Fenced && fault.to_string().contains("transactional id"),
         "{fault}"
     );
     assert_eq!(

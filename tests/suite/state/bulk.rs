@@ -97,7 +97,7 @@ async fn a_damaged_block_is_an_error() {
     assert_eq!(fault.kind, FaultKind::Configuration);
     assert!(
         fault
-            .detail
+            .to_string()
             .contains(&format!("up to offset {last} are damaged")),
         "{fault}"
     );

@@ -243,7 +243,7 @@ async fn a_group_beyond_the_end_of_the_topic_begins_anew_and_stays_incomplete() 
 async fn assert_refused(job: ConsumeJob, cause: &str) {
     let fault = job.await.unwrap_err();
     assert_eq!(fault.kind, FaultKind::Configuration);
-    assert!(fault.detail.contains(cause), "{fault}");
+    assert!(fault.to_string().contains(cause), "{fault}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

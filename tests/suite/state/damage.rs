@@ -68,7 +68,10 @@ async fn without_an_older_snapshot_damage_is_an_error_that_a_resend_heals() {
                 Ok(consumed) => assert!(!consumed.is_complete(), "{file}: {consumed:?}"),
                 Err(fault) => {
                     assert_eq!(fault.kind, FaultKind::Corrupt, "{fault}");
-                    assert!(fault.message().contains(file), "{fault}");
+                    assert!(
+                        fault.message.without_settings().to_string().contains(file),
+                        "{fault}"
+                    );
                 }
             }
             // Only the features that the release deletes may be gone.

@@ -24,7 +24,8 @@ async fn jobs_of_one_process_sort_in_their_own_directories() {
         let place = format!("temporary file in {}:", site.path(name).display());
         assert!(text.contains(&place), "{text}");
     };
-    let assert_fails = |fault: Option<Fault>, name| assert_names(&fault.expect(name).detail, name);
+    let assert_fails =
+        |fault: Option<Fault>, name| assert_names(&fault.expect(name).to_string(), name);
 
     // More than sorting keeps in memory.
     let long = format!(r#""padding":"{}""#, "x".repeat(200_000));

@@ -78,12 +78,12 @@ impl EventMix {
         ];
         let changes = self.repeats + self.moves + self.deletions;
         if shares.iter().any(|share| !(0.0..=1.0).contains(share)) || changes > 1.0 {
-            return Err(Fault::configuration(
-                "cannot create events: a share is outside 0 to 100%, or repeats, moves and deletions exceed 100%; hint: change the mix",
-            ));
+            return Err(Fault::configuration(message!(
+                "cannot create events: a share is outside 0 to 100%, or repeats, moves and deletions exceed 100%; hint: change the mix"
+            )));
         }
         if self.features == 0 || self.sizes.largest_bytes > limits::BODY_BYTES {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot create events: there are no features, or bodies above {} bytes; hint: change the mix",
                 limits::BODY_BYTES
             )));

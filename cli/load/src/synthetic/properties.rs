@@ -17,7 +17,7 @@ impl FromStr for FixedProperties {
 
     fn from_str(text: &str) -> Result<Self, Fault> {
         let properties: Map<String, Value> = serde_json::from_str(text).map_err(|error| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 r#"cannot read the properties: {error}; hint: give a JSON object, such as {{"risk": 3}}"#
             ))
         })?;
@@ -25,7 +25,7 @@ impl FromStr for FixedProperties {
         let mut members = String::new();
         for (name, value) in properties {
             if GENERATED.contains(&name.as_str()) {
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot add the property {name}: the load test sets it; hint: leave it out"
                 )));
             }

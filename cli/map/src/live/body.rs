@@ -54,7 +54,7 @@ impl LiveMap {
         let map = Arc::clone(self);
         let record = blocking(move || (map.settings.read_record)(partition, offset)).await?;
         record.ok_or_else(|| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot show offset {offset} of partition {partition}: the topic does not have it any more"
             ))
         })
@@ -122,12 +122,12 @@ impl LiveMap {
 
 async fn fetched(store: Option<&Store>, claim: ClaimCheck) -> Result<bytes::Bytes, Fault> {
     let store = store.ok_or_else(|| {
-        Fault::configuration(
-            "cannot fetch the body: no store is named; hint: restart with --store URL",
-        )
+        Fault::configuration(message!(
+            "cannot fetch the body: no store is named; hint: restart with --store URL"
+        ))
     })?;
     if claim.length > MAX_BODY_BYTES {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot draw a body of {} bytes: the limit is {MAX_BODY_BYTES}",
             claim.length
         )));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use geoclaim_common::{Setting, stream::StoredRecord};
+use geoclaim_common::stream::StoredRecord;
 use geoclaim_consumer::dead_letter::Letter;
 use serde::Serialize;
 
@@ -58,7 +58,7 @@ pub(super) fn describe(
         partition: letter.original.partition,
         offset: letter.original.offset,
         command: command.map(|command| command(&feature, &letter.reason)),
-        detail: Setting::split(&letter.detail).0.to_owned(),
+        detail: letter.detail.clone(),
         reason: letter.reason,
         is_in_area,
         consumer: letter.consumer,

@@ -169,19 +169,19 @@ impl ConsumeArgs {
     pub(super) fn check(&self) -> Result<(), Failure> {
         self.sink.check()?;
         if self.objects != ObjectArgs::default() && !matches!(self.sink, SinkUrl::Objects(_)) {
-            return Err(Failure::misuse(
-                "cannot use these options: --existing, --generation, --simplify and --lease need clipped copies; hint: give --sink file://… or s3://…",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot use these options: --existing, --generation, --simplify and --lease need clipped copies; hint: give --sink file://… or s3://…"
+            )));
         }
         if self.output != TopicArgs::default() && !matches!(self.sink, SinkUrl::Topic(_)) {
-            return Err(Failure::misuse(
-                "cannot use these options: --emit, --transactional-id, --regional-partitions and --create-topic need a topic; hint: give --sink kafka:TOPIC",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot use these options: --emit, --transactional-id, --regional-partitions and --create-topic need a topic; hint: give --sink kafka:TOPIC"
+            )));
         }
         if self.http != HttpArgs::default() && !matches!(self.sink, SinkUrl::Http(_)) {
-            return Err(Failure::misuse(
-                "cannot use these options: --concurrent-calls, --sink-timeout, --sink-header and --sink-header-file need a service; hint: give --sink http://HOST/PATH",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot use these options: --concurrent-calls, --sink-timeout, --sink-header and --sink-header-file need a service; hint: give --sink http://HOST/PATH"
+            )));
         }
         Ok(())
     }

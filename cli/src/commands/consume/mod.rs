@@ -32,9 +32,9 @@ use crate::{
 
 pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
     if args.areas.value().is_none() {
-        return Err(Failure::misuse(
-            "cannot consume: no areas are given; hint: give --aoi, or --aoi=-180,-90,180,90 to take everything that has a geometry",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot consume: no areas are given; hint: give --aoi, or --aoi=-180,-90,180,90 to take everything that has a geometry"
+        )));
     }
     if args.group.is_some() {
         output::require_reader();
@@ -64,18 +64,20 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, Failure> {
     // The failed write has ended the job, which has left its group.
     if output::is_closed() {
         return match args.group {
-            Some(_) => Err(Failure::wrong(
-                "cannot write all features: the reader has closed the pipe, and the group may have passed lines that it never read; hint: start over with a new --group; to lose no change, append to a file, or use --sink http://…",
-            )),
+            Some(_) => Err(Failure::wrong(message!(
+                "cannot write all features: the reader has closed the pipe, and the group may have passed lines that it never read; hint: start over with a new --group; to lose no change, append to a file, or use --sink http://…"
+            ))),
             None => Ok(ExitCode::SUCCESS),
         };
     }
 
     if consumed.interrupted {
         let message = if args.replay.is_given() {
-            "cannot finish the replay: interrupted; the sink can lack features until you repeat it"
+            message!(
+                "cannot finish the replay: interrupted; the sink can lack features until you repeat it"
+            )
         } else {
-            "cannot read the topic to its end: interrupted; hint: run the command again"
+            message!("cannot read the topic to its end: interrupted; hint: run the command again")
         };
         output::refusal::print(&Failure::interrupted(message));
     }

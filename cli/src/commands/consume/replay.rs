@@ -37,7 +37,7 @@ impl ReplayArgs {
     pub(super) fn from(&self, topic: &str) -> Result<Option<ReplayFrom>, Failure> {
         if let Some(file) = &self.from_offsets {
             let text = std::fs::read_to_string(file).map_err(|error| {
-                Failure::misuse(format!(
+                Failure::misuse(message!(
                     "cannot read --from-offsets {}: {error}",
                     file.display()
                 ))

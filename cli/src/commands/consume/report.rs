@@ -8,10 +8,7 @@ use geoclaim_shard::plumbing::TABLE_PLACEHOLDER;
 use serde::Serialize;
 
 use super::ConsumeArgs;
-use crate::{
-    failure::with_options,
-    output::{self, failures::ErrorMember},
-};
+use crate::output::{self, failures::ErrorMember};
 
 /// Result in JSON.
 #[derive(Serialize)]
@@ -115,9 +112,7 @@ pub(super) fn print(
         let line = format!("{}: {events}, {applied} applied", status.topic_of(table));
         match result.check() {
             Ok(()) => output::line(&line),
-            Err(fault) => {
-                output::important_line(&format!("{line}; {}", with_options(&fault.detail)))
-            }
+            Err(fault) => output::important_line(&format!("{line}; {}", fault.message.sentence())),
         }
     }
     print_counts(&consumed.report, args);
@@ -181,7 +176,7 @@ fn notice_text(notice: &Notice, aoi: &str) -> String {
                 "no feature is from {west} to {east} degrees of longitude and {south} to {north} of latitude; the order is WEST,SOUTH,EAST,NORTH, and positions in GeoJSON are [longitude, latitude]"
             )
         }
-        _ => with_options(&notice.to_string()),
+        _ => notice.to_string(),
     }
 }
 

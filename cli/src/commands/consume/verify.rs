@@ -103,22 +103,22 @@ pub(crate) async fn run(args: VerifyArgs) -> Result<ExitCode, Failure> {
     }
 
     if no_copy || give_up_damaged {
-        return Err(Failure::misuse(
-            "cannot verify both a store and a copy: --no-copy and --give-up-damaged are for a store; hint: leave out --sink and --aoi",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot verify both a store and a copy: --no-copy and --give-up-damaged are for a store; hint: leave out --sink and --aoi"
+        )));
     }
     if let Some(copy) = copy {
         if is_typed("--sink") {
-            return Err(Failure::misuse(
-                "cannot verify two copies: both COPY and --sink are given; hint: leave out one",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot verify two copies: both COPY and --sink are given; hint: leave out one"
+            )));
         }
         consume.sink = copy;
     }
     if consume.replay.is_given() {
-        return Err(Failure::misuse(
-            "cannot verify a replay: a verification compares with the current state; hint: leave out --from-start, --from and --from-offsets",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot verify a replay: a verification compares with the current state; hint: leave out --from-start, --from and --from-offsets"
+        )));
     }
 
     let pulled = pulled_layers(&consume).await?;
@@ -150,7 +150,7 @@ async fn verify_stream_copy(consume: &ConsumeArgs, repair: bool) -> Result<Verif
         if let SinkUrl::GeoPackage(file) = &consume.sink
             && !Path::new(file).exists()
         {
-            return Err(Failure::misuse(format!(
+            return Err(Failure::misuse(message!(
                 "cannot verify {file}: no such file; hint: check the path"
             )));
         }

@@ -33,9 +33,9 @@ pub(super) async fn run(
     gives_up: bool,
 ) -> Result<ExitCode, Failure> {
     if args.connection.names_tables() {
-        return Err(Failure::misuse(
-            "cannot verify a template without a copy: only a dataset has files to check; hint: give the --aoi and the --sink of its consumer, or audit its topics",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot verify a template without a copy: only a dataset has files to check; hint: give the --aoi and the --sink of its consumer, or audit its topics"
+        )));
     }
 
     let store = args.connection.store()?;
@@ -85,7 +85,7 @@ fn print(checked: &CheckedDataset) {
         }
     }
     for warning in &checked.warnings {
-        output::warning(warning);
+        output::warning(&warning.sentence());
     }
 }
 

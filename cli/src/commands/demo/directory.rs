@@ -76,7 +76,7 @@ impl DemoDirectory {
     /// Creates the directory. Removes the results of an earlier demo, and nothing else.
     pub(super) fn create(path: &Path) -> Result<Self, Failure> {
         let cannot = |action: &str, error: &io::Error| {
-            Failure::misuse(format!("cannot {action} {}: {error}", path.display()))
+            Failure::misuse(message!("cannot {action} {}: {error}", path.display()))
         };
         std::fs::create_dir_all(path).map_err(|error| cannot("create", &error))?;
         let entries: Vec<PathBuf> = std::fs::read_dir(path)
@@ -99,7 +99,7 @@ impl DemoDirectory {
             }
         }
         if let Some(foreign) = foreign {
-            return Err(Failure::misuse(format!(
+            return Err(Failure::misuse(message!(
                 "cannot write the results to {}: it has other files, such as {}; hint: name a new directory with --dir",
                 path.display(),
                 output::printable(&foreign.file_name().unwrap_or_default().to_string_lossy())
@@ -129,7 +129,7 @@ impl DemoDirectory {
     /// Returns the connection to the dataset, which has a store of its own.
     pub(super) fn dataset(&self) -> Result<Connection, Failure> {
         let store = std::path::absolute(self.path.join(DATASET)).map_err(|error| {
-            Failure::wrong(format!("cannot find {}: {error}", self.path.display()))
+            Failure::wrong(message!("cannot find {}: {error}", self.path.display()))
         })?;
         Ok(Connection::dataset(store.to_string_lossy(), "countries").on_notice(|_| {}))
     }
@@ -149,6 +149,6 @@ impl DemoDirectory {
     pub(super) fn write_map(&self, html: &str) -> Result<(), Failure> {
         let path = self.path.join(MAP);
         std::fs::write(&path, html)
-            .map_err(|error| Failure::wrong(format!("cannot write {}: {error}", path.display())))
+            .map_err(|error| Failure::wrong(message!("cannot write {}: {error}", path.display())))
     }
 }

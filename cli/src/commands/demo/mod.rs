@@ -12,6 +12,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use geoclaim::{ConsumeReport, FileOptions, PublishReport, Source, areas::Area};
+use geoclaim_common::Message;
 use geoclaim_consumer::areas::parse_areas;
 use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_map::MapReport;
@@ -31,8 +32,9 @@ use update::DemoUpdate;
 const FEATURES: &[u8] = include_bytes!("../../../sample/features.geojson");
 const AREAS: &[u8] = include_bytes!("../../../sample/areas.geojson");
 
-const INTERRUPTED: &str =
-    "cannot finish the demo: interrupted; hint: run it again to see its result";
+fn interrupted() -> Message {
+    message!("cannot finish the demo: interrupted; hint: run it again to see its result")
+}
 
 #[derive(Debug, Args)]
 pub(crate) struct DemoArgs {
@@ -76,9 +78,9 @@ impl DemoArgs {
             return Ok(vec![Source::bytes("sample", FEATURES), island::source()]);
         }
         if self.files.iter().any(|file| file.as_os_str() == "-") {
-            return Err(Failure::misuse(
-                "cannot read standard input: the demo reads its input twice; hint: name a file",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot read standard input: the demo reads its input twice; hint: name a file"
+            )));
         }
         sources(&self.files, &FileOptions::default(), |path, options| {
             geoclaim::Source::files(path, options)
@@ -105,7 +107,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
 
     let publish = pipeline::publish_all(sources, crs, &directory, &stop).await?;
     if publish.interrupted {
-        return Err(Failure::interrupted(INTERRUPTED));
+        return Err(Failure::interrupted(interrupted()));
     }
 
     let envelopes = survey::Envelopes::read(&directory.topic()?)?;
@@ -133,7 +135,7 @@ pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
         update = Some(DemoUpdate::run(&areas, &directory, &stop).await?);
         releases = tokio::select! {
             done = Box::pin(DemoReleases::run(&areas, &directory)) => Some(done?),
-            () = stop.requested() => return Err(Failure::interrupted(INTERRUPTED)),
+            () = stop.requested() => return Err(Failure::interrupted(interrupted())),
         };
     }
 

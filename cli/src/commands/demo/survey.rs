@@ -89,9 +89,9 @@ impl Envelopes {
         let distance = |centre: &[f64; 2]| (centre[0] - median[0]).hypot(centre[1] - median[1]);
         centres.sort_by(|a, b| distance(a).total_cmp(&distance(b)));
         let Some([x, y]) = centres.first() else {
-            return Err(Failure::wrong(
-                "cannot choose an area: no feature with a position was published; hint: correct the file, or give --aoi WEST,SOUTH,EAST,NORTH",
-            ));
+            return Err(Failure::wrong(message!(
+                "cannot choose an area: no feature with a position was published; hint: correct the file, or give --aoi WEST,SOUTH,EAST,NORTH"
+            )));
         };
 
         let reach = [0, 1].map(|axis| {

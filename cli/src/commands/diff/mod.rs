@@ -15,6 +15,7 @@ use clap::{Arg, Args};
 use geoclaim::{ConsumeSettings, ReleaseChoice, ReleaseCursor, sink::SinkUrl};
 #[cfg(feature = "parquet")]
 use geoclaim::{DiffDetail, PullJob, TableDiff};
+use geoclaim_common::Message;
 
 use crate::{
     args::{
@@ -106,11 +107,13 @@ fn extension(path: &Path) -> String {
 }
 
 /// Parses the value of --output.
-pub(super) fn output_file(text: &str) -> Result<PathBuf, &'static str> {
+pub(super) fn output_file(text: &str) -> Result<PathBuf, Message> {
     if FORMATS.contains(&&*extension(Path::new(text))) {
         Ok(text.into())
     } else {
-        Err("its format is unknown; hint: end the name with .csv, .geojson, .parquet or .html")
+        Err(message!(
+            "its format is unknown; hint: end the name with .csv, .geojson, .parquet or .html"
+        ))
     }
 }
 
@@ -139,7 +142,7 @@ pub(crate) async fn run(args: DiffArgs) -> Result<ExitCode, Failure> {
     };
     tokio::select! {
         ended = compare => ended.map(|()| ExitCode::SUCCESS),
-        () = signals::shutdown() => Err(Failure::interrupted("cannot finish the diff: interrupted; hint: run the command again")),
+        () = signals::shutdown() => Err(Failure::interrupted(message!("cannot finish the diff: interrupted; hint: run the command again"))),
     }
 }
 
@@ -150,9 +153,9 @@ async fn compare_releases(
     settings: ConsumeSettings,
 ) -> Result<(), Failure> {
     if crate::settings_file::env::is_typed("--layer") {
-        return Err(Failure::misuse(
-            "cannot use --layer: no copy is given; hint: name a copy, or choose tables of the dataset with --tables",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot use --layer: no copy is given; hint: name a copy, or choose tables of the dataset with --tables"
+        )));
     }
 
     let job = super::export::read_job(&args.connection)?;
@@ -176,7 +179,7 @@ async fn compare_copy(
     if let (SinkUrl::GeoPackage(file), None) = (copy, &store)
         && !Path::new(file).exists()
     {
-        return Err(Failure::misuse(format!(
+        return Err(Failure::misuse(message!(
             "cannot compare {file}: no such file; hint: check the path"
         )));
     }
@@ -194,7 +197,7 @@ async fn compare_copy(
 
     if jobs.len() > 1 && args.output.is_some() {
         let layers: Vec<_> = jobs.iter().filter_map(PullJob::layer_name).collect();
-        return Err(Failure::misuse(format!(
+        return Err(Failure::misuse(message!(
             "cannot write the changes to one file: the copy has the layers {}; hint: name one (--layer)",
             layers.join(", ")
         )));
@@ -377,7 +380,7 @@ fn write_map(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
     diff.table.check_wgs84()?;
     let cannot_write = |error| {
         let name = output::shell_word(path);
-        Failure::misuse(format!(
+        Failure::misuse(message!(
             "cannot write {name}: {error}; hint: check the path"
         ))
     };
@@ -398,7 +401,7 @@ fn write_map(diff: &TableDiff, path: &Path) -> Result<(), Failure> {
     std::fs::write(path, map.html()).map_err(cannot_write)
 }
 
-fn release_cursor(text: &str) -> Result<ReleaseCursor, String> {
+fn release_cursor(text: &str) -> Result<ReleaseCursor, Message> {
     text.parse()
-        .map_err(|why| format!("{why}; hint: for a date, run diff DATE"))
+        .map_err(|why| message!("{why}; hint: for a date, run diff DATE"))
 }

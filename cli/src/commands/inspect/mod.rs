@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     args::{ConnectionArgs, ReportArgs},
-    failure::{Failure, status, with_options},
+    failure::{Failure, status},
     output::{self, escape},
 };
 
@@ -231,7 +231,7 @@ fn reason(record: &StoredRecord) -> String {
         return String::new();
     };
     let detail = dead_letter_header(record, "detail").unwrap_or_default();
-    format!("  {reason}: {}", with_options(&detail))
+    format!("  {reason}: {detail}")
 }
 
 fn dead_letter_header<'a>(record: &'a StoredRecord, name: &str) -> Option<Cow<'a, str>> {

@@ -1,13 +1,12 @@
 //! Options of the verdict about a feature.
 
 use clap::Args;
-use geoclaim_common::message::unmarked;
 use geoclaim_shard::plumbing::{FeatureQuestion, FeatureVerdict};
 
 use super::InspectArgs;
 use crate::{
     args::{DeadLetterArgs, areas::FilterArgs},
-    failure::{Failure, with_all_options},
+    failure::Failure,
 };
 
 #[derive(Debug, Args)]
@@ -35,10 +34,10 @@ pub(super) struct VerdictArgs {
 /// Finds the verdict. Missing evidence is no failure, because the envelopes need neither a store
 /// nor the right to read other topics.
 pub(super) async fn find(args: &InspectArgs, id: &str) -> FeatureVerdict {
-    let mut verdict = ask(args, id)
+    let verdict = ask(args, id)
         .await
         .unwrap_or_else(|failure| FeatureVerdict::unknown(&failure.message));
-    verdict.message = with_all_options(&unmarked(&verdict.message));
+
     verdict
 }
 

@@ -5,6 +5,7 @@ use std::{fs::OpenOptions, path::PathBuf, time::Duration};
 use bytesize::ByteSize;
 use clap::Args;
 use geoclaim::{EventOrder, sink::SinkUrl};
+use geoclaim_common::Message;
 #[cfg(feature = "load-test")]
 use geoclaim_load::synthetic::{EventMix, SizeMix};
 
@@ -86,13 +87,13 @@ pub(crate) struct LoadTestArgs {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EventRate(pub(super) Option<f64>);
 
-fn rate(text: &str) -> Result<EventRate, String> {
+fn rate(text: &str) -> Result<EventRate, Message> {
     if text == "max" {
         return Ok(EventRate(None));
     }
     match text.parse::<f64>() {
         Ok(rate) if rate >= 0.001 && rate.is_finite() => Ok(EventRate(Some(rate))),
-        _ => Err("expected a number from 0.001 on, or max".to_owned()),
+        _ => Err("expected a number from 0.001 on, or max".into()),
     }
 }
 
@@ -176,31 +177,31 @@ impl LoadTestArgs {
             return Ok(());
         };
         std::fs::write(file, draw())
-            .map_err(|error| Failure::wrong(format!("cannot write {}: {error}", file.display())))
+            .map_err(|error| Failure::wrong(message!("cannot write {}: {error}", file.display())))
     }
 
     /// Checks that the options fit together.
     pub(super) fn check(&self) -> Result<(), Failure> {
         let has_ledger = self.sink.as_ref().is_none_or(SinkUrl::keeps_state);
         if !has_ledger {
-            return Err(Failure::misuse(
-                "cannot measure latencies with this sink: it has no ledger; hint: use --sink gpkg:FILE or postgres://…, or start your consumer, and give --consumers 0 and its --group without --sink",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot measure latencies with this sink: it has no ledger; hint: use --sink gpkg:FILE or postgres://…, or start your consumer, and give --consumers 0 and its --group without --sink"
+            )));
         }
         if self.consumers == 0 && self.group.is_empty() {
-            return Err(Failure::misuse(
-                "cannot measure your consumers: their group is unknown; hint: give --group",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot measure your consumers: their group is unknown; hint: give --group"
+            )));
         }
         if self.follows_offsets() && self.check {
-            return Err(Failure::misuse(
-                "cannot check your consumers: --check needs a GeoPackage or PostGIS sink; hint: give --sink, or compare your table with the result of export",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot check your consumers: --check needs a GeoPackage or PostGIS sink; hint: give --sink, or compare your table with the result of export"
+            )));
         }
         if !self.follows_offsets() && self.group.len() > 1 {
-            return Err(Failure::misuse(
-                "cannot read the ledger of several groups; hint: give one --group, or --consumers 0 without --sink",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot read the ledger of several groups; hint: give one --group, or --consumers 0 without --sink"
+            )));
         }
 
         if let Some(file) = &self.plot {
@@ -211,7 +212,7 @@ impl LoadTestArgs {
                 .append(true)
                 .open(file)
                 .map_err(|error| {
-                    Failure::misuse(format!("cannot write {}: {error}", file.display()))
+                    Failure::misuse(message!("cannot write {}: {error}", file.display()))
                 })?;
         }
         Ok(())

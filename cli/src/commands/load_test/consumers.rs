@@ -120,7 +120,7 @@ impl Consumers {
     /// Returns an error if a consumer has ended.
     fn check(&mut self) -> Result<(), Fault> {
         match self.0.iter_mut().find_map(ConsumerProcess::end) {
-            Some(why) => Err(Fault::unavailable(format!(
+            Some(why) => Err(Fault::unavailable(message!(
                 "cannot continue the test: a consumer has ended: {why}"
             ))),
             None => Ok(()),
@@ -181,7 +181,7 @@ impl Consumers {
 impl ConsumerProcess {
     fn start(args: &LoadTestArgs, copy: &TestedCopy) -> Result<Self, Failure> {
         let cannot_start = |error: std::io::Error| {
-            Failure::wrong(format!("cannot start a consumer for the test: {error}"))
+            Failure::wrong(message!("cannot start a consumer for the test: {error}"))
         };
         let errors = tempfile::tempfile().map_err(cannot_start)?;
 

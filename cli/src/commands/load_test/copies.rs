@@ -57,9 +57,9 @@ impl TestedCopy {
             _ => None,
         };
         let area = area.ok_or_else(|| {
-            Failure::misuse(
-                "cannot cut --aoi into regions: it is no box; hint: give WEST,SOUTH,EAST,NORTH",
-            )
+            Failure::misuse(message!(
+                "cannot cut --aoi into regions: it is no box; hint: give WEST,SOUTH,EAST,NORTH"
+            ))
         })?;
 
         let copies = (1_u32..).zip(regions(&area, count)?).map(|(number, bbox)| {

@@ -76,13 +76,13 @@ pub(super) async fn run(
 async fn find(connection: &Connection, names: &[String]) -> Result<Vec<FollowedGroup>, Failure> {
     let source = connection.topic_name();
     if !connection.place().has_topic(source).await? {
-        return Err(Failure::misuse(format!(
+        return Err(Failure::misuse(message!(
             "cannot test your groups: topic {source} does not exist; hint: create a topic for the test, start your consumers on it, and name it with --topic"
         )));
     }
     let stream = connection.status().await?;
     if let Some(router) = stream.router {
-        return Err(Failure::misuse(format!(
+        return Err(Failure::misuse(message!(
             "cannot publish to topic {source}: a router feeds it; hint: give --topic {}",
             router.source
         )));
@@ -99,14 +99,14 @@ async fn find(connection: &Connection, names: &[String]) -> Result<Vec<FollowedG
         let topic = match topics[..] {
             [topic] => topic,
             [_, _, ..] => {
-                return Err(Failure::misuse(format!(
+                return Err(Failure::misuse(message!(
                     "cannot test group {name}: it has offsets in the topics {}; hint: start the consumer with a new group",
                     topics.join(" and ")
                 )));
             }
             [] if has_local_member(connection, name)? => source,
             [] => {
-                return Err(Failure::misuse(format!(
+                return Err(Failure::misuse(message!(
                     "cannot test group {name}: it reads neither topic {source} nor a topic behind its routers; hint: check the name, and start the consumer with that group first"
                 )));
             }
@@ -127,7 +127,7 @@ async fn find(connection: &Connection, names: &[String]) -> Result<Vec<FollowedG
         if topic != source {
             let region = connection.clone().topic(&topic).status().await?;
             let route = region.router.ok_or_else(|| {
-                Fault::unavailable(format!(
+                Fault::unavailable(message!(
                     "cannot find the router of topic {topic}: the store does not answer; hint: try again"
                 ))
             })?;

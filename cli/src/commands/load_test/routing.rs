@@ -36,7 +36,7 @@ pub(super) async fn prepare(
     let file = folder.join("regions.geojson");
     let collection = json!({"type": "FeatureCollection", "features": areas});
     std::fs::write(&file, collection.to_string())
-        .map_err(|error| Failure::wrong(format!("cannot write {}: {error}", file.display())))?;
+        .map_err(|error| Failure::wrong(message!("cannot write {}: {error}", file.display())))?;
     Ok(TestedCopy {
         aoi: file.display().to_string(),
         sink: format!("kafka:{prefix}{{area}}"),

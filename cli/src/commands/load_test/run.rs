@@ -70,7 +70,9 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     let folder = tempfile::Builder::new()
         .prefix("geoclaim-load-")
         .tempdir()
-        .map_err(|error| Failure::wrong(format!("cannot create a temporary directory: {error}")))?;
+        .map_err(|error| {
+            Failure::wrong(message!("cannot create a temporary directory: {error}"))
+        })?;
     if args.connection.is_empty() {
         args.connection.use_directory(folder.path().join("data"));
         output::note("no brokers given; using a temporary directory on this machine");
@@ -79,14 +81,14 @@ pub(crate) async fn run(mut args: LoadTestArgs) -> Result<ExitCode, Failure> {
     let connection = args.dead_letters.apply(args.connection.connect()?);
     let place = connection.place();
     if args.consumers > 1 && place.is_local() {
-        return Err(Failure::misuse(
-            "cannot start several consumers without Kafka: a consumer group of a local topic has one member; hint: give --brokers, or --consumers 1",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot start several consumers without Kafka: a consumer group of a local topic has one member; hint: give --brokers, or --consumers 1"
+        )));
     }
     if args.router && place.is_local() {
-        return Err(Failure::misuse(
-            "cannot start a router without Kafka: it needs transactions; hint: give --brokers, or leave out --router",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot start a router without Kafka: it needs transactions; hint: give --brokers, or leave out --router"
+        )));
     }
 
     let mut copies = TestedCopy::all(&args, args.group.first().unwrap_or(&run), folder.path())?;

@@ -85,7 +85,7 @@ pub(super) fn warn(args: &PublishArgs, sources: &[Source]) -> Result<(), Failure
         };
 
         if !has_effect && is_listener {
-            return Err(Failure::misuse(format!(
+            return Err(Failure::misuse(message!(
                 "cannot use {option} with --listen: it needs {need}; hint: leave it out"
             )));
         }

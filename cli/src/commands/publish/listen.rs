@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use crate::{
     args::{LISTEN_TOKEN, time},
-    failure::{Failure, with_options},
+    failure::Failure,
     monitoring, output,
 };
 
@@ -39,7 +39,7 @@ pub(super) struct ListenArgs {
 
 fn parse_timeout(text: &str) -> Result<Duration, String> {
     match time::duration_in_seconds(text)? {
-        Duration::ZERO => Err("expected at least 1s".to_owned()),
+        Duration::ZERO => Err("expected at least 1s".into()),
         timeout => Ok(timeout),
     }
 }
@@ -78,7 +78,7 @@ impl ListenArgs {
         let tokens = match (&self.listen_token_file, env::var_os(LISTEN_TOKEN)) {
             // The message does not name the file, because the user may have given the token in its place.
             (Some(file), _) => std::fs::read(file).map_err(|error| {
-                Failure::misuse(format!(
+                Failure::misuse(message!(
                     "cannot read the file of --listen-token-file: {error}; hint: give the path of a file with the token"
                 ))
             })?,
@@ -89,10 +89,10 @@ impl ListenArgs {
                 } else {
                     ListenAccess::ThisMachine
                 };
-                return Ok(FeedListener::bind(address, access, with_options).await?);
+                return Ok(FeedListener::bind(address, access).await?);
             }
         };
-        Ok(FeedListener::bind_with_tokens(address, &tokens, with_options).await?)
+        Ok(FeedListener::bind_with_tokens(address, &tokens).await?)
     }
 }
 

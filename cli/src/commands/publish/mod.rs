@@ -19,7 +19,8 @@ use geoclaim::{
     retention::ProtocolTiming,
 };
 use geoclaim_common::{
-    Clock as _, chunk_table::COORDINATES_LEVEL, clock::SystemClock, encoding::LEVELS, limits,
+    Clock as _, Message, chunk_table::COORDINATES_LEVEL, clock::SystemClock, encoding::LEVELS,
+    limits,
 };
 use geoclaim_producer::{
     event_time::{read_time, read_version},
@@ -196,16 +197,16 @@ struct DeletionArgs {
     accept_row_security: bool,
 }
 
-pub(super) fn parse_box(text: &str) -> Result<Bbox, String> {
+pub(super) fn parse_box(text: &str) -> Result<Bbox, Message> {
     match geoclaim_consumer::areas::box_numbers(text).as_deref() {
         Some([west, south, east, north]) => {
-            Bbox::new(*west, *south, *east, *north).map_err(|error| error.to_string())
+            Bbox::new(*west, *south, *east, *north).map_err(|error| message!("{error}"))
         }
         _ => Err("expected four numbers: WEST,SOUTH,EAST,NORTH".into()),
     }
 }
 
-fn parse_version(text: &str) -> Result<i64, String> {
+fn parse_version(text: &str) -> Result<i64, Message> {
     read_version(text, SystemClock.now())
 }
 
@@ -217,9 +218,9 @@ pub(super) fn form(name: &str) -> Result<EnvelopeForm, &'static str> {
     }
 }
 
-fn encoding(text: &str) -> Result<Compression, String> {
+fn encoding(text: &str) -> Result<Compression, Message> {
     parse_compression(text).ok_or_else(|| {
-        format!(
+        message!(
             "expected auto, identity, zstd or zstd:LEVEL with a level from {} to {}",
             LEVELS.start(),
             LEVELS.end()
@@ -251,9 +252,9 @@ pub(crate) async fn run(args: PublishArgs) -> Result<ExitCode, Failure> {
             .iter()
             .any(|(table, _)| table.is_some())
         {
-            return Err(Failure::misuse(
-                "cannot use --max-delete TABLE=LIMIT without --tables: the topic has one limit; hint: leave out the table",
-            ));
+            return Err(Failure::misuse(message!(
+                "cannot use --max-delete TABLE=LIMIT without --tables: the topic has one limit; hint: leave out the table"
+            )));
         }
     }
     if args.events.dry_run {
@@ -380,9 +381,9 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
     args.input.check_crs()?;
     let has_files = !args.input.files.is_empty();
     if *delete_missing && !has_files {
-        return Err(Failure::misuse(
-            "cannot use --delete-missing without files: it deletes what they do not have; hint: name the files, or - for standard input",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot use --delete-missing without files: it deletes what they do not have; hint: name the files, or - for standard input"
+        )));
     }
 
     let metadata = EventMetadata::new()

@@ -8,6 +8,7 @@ use std::sync::{
 use geoclaim::{
     PatchReport, Problem, ProblemKind, PublishReport, Published, Setting, input::SourceLocation,
 };
+use geoclaim_common::Message;
 use parking_lot::Mutex;
 
 use crate::{failure::Failure, output};
@@ -32,7 +33,10 @@ const FEATURES: [&str; 2] = ["feature", "features"];
 /// Returns a function that prints features that are not published. Features without an id are left
 /// to [`print_missing_ids`].
 pub(crate) fn print_problems() -> impl Fn(&Problem) + Send + Sync + 'static {
-    printer(|kind| kind != ProblemKind::NoId, Problem::to_string)
+    printer(
+        |kind| kind != ProblemKind::NoId,
+        geoclaim_common::ToMessage::to_message,
+    )
 }
 
 /// Prints the problems of a push. The first one waits, because the error repeats it if it is the only one.
@@ -69,8 +73,7 @@ impl PushProblems {
         let Some(problem) = self.replace(None) else {
             return;
         };
-        let (sentence, _) = Setting::split(&problem.problem);
-        if !failure.is_some_and(|failure| failure.sentence().contains(sentence)) {
+        if !failure.is_some_and(|failure| failure.quotes(&problem.problem)) {
             print_problems()(&problem);
         }
     }
@@ -82,7 +85,7 @@ pub(super) fn print_problems_of_topic() -> impl Fn(&Problem) + Send + Sync + 'st
         |_| true,
         |problem| {
             let place = place_of_record(problem);
-            format!(
+            message!(
                 "{}: {}",
                 place.unwrap_or_else(|| problem.at()),
                 problem.problem
@@ -109,7 +112,7 @@ fn place_of_record(problem: &Problem) -> Option<String> {
 /// logs the others. Problems of a whole source do not count towards the limit.
 fn printer(
     is_printed: impl Fn(ProblemKind) -> bool + Send + Sync + 'static,
-    describe: impl Fn(&Problem) -> String + Send + Sync + 'static,
+    describe: impl Fn(&Problem) -> Message + Send + Sync + 'static,
 ) -> impl Fn(&Problem) + Send + Sync + 'static {
     let count = AtomicU64::new(0);
     move |problem| {
@@ -134,7 +137,7 @@ fn printer(
         }
 
         // One of many features has one line, unless its advice has a command or concerns the whole run.
-        let (_, settings) = Setting::split(&problem.problem);
+        let settings = problem.problem.settings();
         if is_of_file || text.contains('\n') || settings.contains(&Setting::SourceGroup) {
             output::refusal::print(&failure);
         } else {
@@ -160,7 +163,7 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
         None => format!("cannot publish {count} without an id"),
     };
     if id_property.is_some() && report.have_member_ids && report.published == 0 {
-        return output::refusal::print(&Failure::wrong(format!(
+        return output::refusal::print(&Failure::wrong(message!(
             "{missing}; hint: they have the member \"id\", so leave out --id-property"
         )));
     }
@@ -176,15 +179,15 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
         format!("--id content{instead}, if a changed feature may count as a new one")
     };
     let remedy = match &report.id_properties[..] {
-        [] => format!("no property can serve as the id; hint: give {by_rule}"),
+        [] => message!("; no property can serve as the id; hint: give {by_rule}"),
         [best, others @ ..] => {
             let others = if others.is_empty() {
                 String::new()
             } else {
                 format!(" (or {})", others.join(", "))
             };
-            format!(
-                "hint: {}:\n  --id-property {}{others}\nhint: or give {by_rule}",
+            message!(
+                "; hint: {}:\n  --id-property {}{others}; hint: or give {by_rule}",
                 match report.published {
                     0 => "name a property that identifies them",
                     _ => "add an id in the file, or name a property that all features have",
@@ -194,7 +197,7 @@ pub(crate) fn print_missing_ids(report: &PublishReport, id_property: Option<&str
         }
     };
 
-    output::refusal::print(&Failure::wrong(format!("{missing}; {remedy}")));
+    output::refusal::print(&Failure::wrong(message!("{missing}{remedy}")));
     if report.published > 0 {
         output::note(&format!(
             "{} an id; with another id, a published feature is in the topic twice, unless you also delete \

@@ -127,7 +127,7 @@ impl OwnerCheck {
         let group = consumer.context();
         let group_name = group.state().settings.group.clone();
         let cannot_join = |cause: &str| {
-            Fault::unavailable(format!(
+            Fault::unavailable(message!(
                 "cannot join the group {group_name}: {cause}; hint: check that the broker runs which is its coordinator"
             ))
         };

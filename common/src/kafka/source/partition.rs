@@ -197,7 +197,7 @@ pub(super) fn copy_record(
 
 /// Returns the defect of a record whose value exceeds `max_bytes`.
 fn too_large(value: &[u8], offset: i64, max_bytes: usize) -> RecordDefect {
-    let detail = format!(
+    let detail = message!(
         "cannot read the value: its {} bytes exceed the limit of {max_bytes} (receive.message.max.bytes)",
         value.len()
     );

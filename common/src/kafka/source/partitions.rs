@@ -204,7 +204,7 @@ impl PartitionTable {
         }
 
         let assignment = partition.begin(last);
-        let detail = format!("cannot read offsets {first} to {last}: {problem}");
+        let detail = message!("cannot read offsets {first} to {last}: {problem}");
         let record = IncomingRecord {
             key: None,
             value: None,

@@ -83,7 +83,7 @@ pub(super) fn confirm_ends<C: ConsumerContext>(
         {
             let fault = match partition.end {
                 Some(end) => replica_behind(&topic, *id, *offset, end),
-                None => Fault::unavailable(format!(
+                None => Fault::unavailable(message!(
                     "cannot find the end of partition {id} of topic {topic}: its leader does not answer; hint: check that the brokers run"
                 )),
             };
@@ -128,7 +128,7 @@ pub(super) fn group_offsets<C: ConsumerContext>(
             Err(fault) if fault.kind == FaultKind::Unavailable => fault.one_line(),
             response => return response,
         };
-        let fault = Fault::unavailable(format!(
+        let fault = Fault::unavailable(message!(
             "cannot read the offsets of the group {group}: its coordinator does not answer, or waits for the open transaction of a crashed member ({cause}); hint: if that lasts more than a minute, check the brokers"
         ));
         if waiting.elapsed() > STALL_TIMEOUT {

@@ -227,7 +227,7 @@ impl TransactionalWriter {
             // The broker also fences a producer whose transaction it has aborted after the timeout.
             // Only a router goes on: other writers share their id with their successors by default.
             if self.has_many_topics && is_fenced && started.elapsed() >= timeout {
-                return Err(Fault::unavailable(format!(
+                return Err(Fault::unavailable(message!(
                     "cannot commit a transaction: the broker has aborted it after {} s; hint: check the network and the brokers",
                     timeout.as_secs()
                 )));
@@ -479,7 +479,7 @@ impl TransactionalWriter {
         match offsets.wait(STEP_TIMEOUT + OVERTIME) {
             Some(Ok(())) => Ok(()),
             Some(Err(error)) => Err(self.fault_for(SEND_OFFSETS, &error)),
-            None => Err(Fault::unavailable(format!(
+            None => Err(Fault::unavailable(message!(
                 "cannot {SEND_OFFSETS}: the coordinator of the consumer group does not answer"
             ))),
         }
@@ -528,9 +528,9 @@ impl TransactionalWriter {
                 let advice = "another process uses the same id (give each its own), or \
                     this process stalled for longer than the \
                     transaction timeout (restart it)";
-                let detail = format!(
+                let detail = message!(
                     "cannot {what}: transactional id {id:?} is fenced ({}); {advice}",
-                    fault.detail
+                    fault.message
                 );
                 Fault::new(FaultKind::Fenced, detail)
                     .caused_by(&fault)
@@ -540,7 +540,9 @@ impl TransactionalWriter {
             // The offsets are those of a lost session. If another process has the same
             // `group.instance.id`, the source reports that.
             KafkaError::Transaction(cause) if cause.code() == Code::FencedInstanceId => {
-                Fault::unavailable(format!("cannot {what}: the session in the group has ended"))
+                Fault::unavailable(message!(
+                    "cannot {what}: the session in the group has ended"
+                ))
             }
             _ => cannot(what, &fault),
         }

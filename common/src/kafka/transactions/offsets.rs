@@ -58,7 +58,7 @@ impl OffsetRequest {
                 // The receiver is gone if the call took too long.
                 let _ = sender.send(sent);
             })
-            .map_err(|error| Fault::unavailable(format!("cannot {SEND_OFFSETS}: {error}")))?;
+            .map_err(|error| Fault::unavailable(message!("cannot {SEND_OFFSETS}: {error}")))?;
         Ok(Self(receiver))
     }
 

@@ -160,7 +160,7 @@ pub(super) fn unpack(row: &Row<'_>, from: i64) -> Result<Vec<StoredRecord>> {
 
 /// Returns the error for a damaged block that ends at the offset `last`.
 fn damaged(last: i64) -> Error {
-    let detail = format!("the records up to offset {last} are damaged; hint: restore the file");
+    let detail = format!("the records up to offset {last} are damaged; restore the file");
     Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_CORRUPT), Some(detail))
 }
 

@@ -56,7 +56,7 @@ impl FileTopic {
     }
 
     fn records_deleted(&self) -> Fault {
-        Fault::unavailable(format!(
+        Fault::unavailable(message!(
             "cannot read topic {}: records were deleted before they were read; hint: try again",
             self.name
         ))
@@ -130,7 +130,7 @@ impl FileTopic {
             connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))
         })?;
         if is_busy {
-            return Err(Fault::unavailable(format!(
+            return Err(Fault::unavailable(message!(
                 "cannot empty the write-ahead log of topic {}: another program is reading it; hint: erase again",
                 self.name
             )));

@@ -29,7 +29,7 @@ use super::{
     TailStart,
 };
 use crate::{
-    Fault, FaultKind,
+    Fault, FaultKind, Message,
     lock::FileLock,
     sqlite::{fault_of, file_number},
 };
@@ -89,7 +89,7 @@ impl FileTopic {
         if path.is_file() {
             return Self::create(path);
         }
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot open topic {}: no such file; hint: publish to it first",
             path.display()
         )))
@@ -197,8 +197,9 @@ impl FileTopic {
         start: i64,
         end: i64,
     ) -> Result<i64, Fault> {
-        let cannot_replay =
-            |why: String| Fault::configuration(format!("cannot replay topic {}: {why}", self.name));
+        let cannot_replay = |why: String| {
+            Fault::configuration(message!("cannot replay topic {}: {why}", self.name))
+        };
 
         let offset = match offsets.get(&PARTITION) {
             Some(offset) if offsets.len() == 1 => *offset,
@@ -268,7 +269,7 @@ impl FileTopic {
         if self.file_number() == opened {
             return Ok(());
         }
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot read topic {} any more: its file was deleted or replaced; hint: start the program again",
             self.name
         )))
@@ -314,21 +315,23 @@ impl FileTopic {
             .collect();
         let path = self.path.with_extension(format!("{name}.lock"));
 
-        let cannot_read = |why: String| {
-            Fault::configuration(format!(
+        let cannot_read = |why: Message| {
+            Fault::configuration(message!(
                 "cannot read topic {} as group {group}: {why}",
                 self.name
             ))
         };
         let file = crate::platform::open_lock(&path).map_err(|error| {
-            cannot_read(format!("{}: {error}", path.display())).caused_by(&error)
+            cannot_read(message!("{}: {error}", path.display())).caused_by(&error)
         })?;
         match FileLock::try_new(file) {
             Ok(lock) => Ok(lock),
-            Err(TryLockError::WouldBlock) => Err(cannot_read(
-                "another process reads it; hint: stop that process, or use another group with its own sink".to_owned(),
-            )),
-            Err(TryLockError::Error(error)) => Err(cannot_read(format!("{}: {error}", path.display()))),
+            Err(TryLockError::WouldBlock) => Err(cannot_read(message!(
+                "another process reads it; hint: stop that process, or use another group with its own sink"
+            ))),
+            Err(TryLockError::Error(error)) => {
+                Err(cannot_read(message!("{}: {error}", path.display())))
+            }
         }
     }
 }
@@ -343,6 +346,6 @@ impl IntoSource for FileTopic {
 
 /// Returns the fault for a writer whose thread has ended.
 fn writer_closed(topic: &str) -> Fault {
-    let detail = format!("cannot write to topic {topic}: its file was closed");
+    let detail = message!("cannot write to topic {topic}: its file was closed");
     Fault::new(FaultKind::Unavailable, detail)
 }

@@ -65,7 +65,7 @@ impl FileWriter {
             .name("geoclaim-writer".into())
             .spawn(move || write_jobs(waiting, connection, &path))
             .map_err(|error| {
-                Fault::unavailable(format!("cannot start the thread of the writer: {error}"))
+                Fault::unavailable(message!("cannot start the thread of the writer: {error}"))
             })?;
 
         Ok(Self {
@@ -122,7 +122,7 @@ impl EnvelopeWriter for FileWriter {
     async fn flush(&self, within: Duration) -> Result<(), Fault> {
         let flushed = async { self.enqueue(None).await.acknowledged().await };
         tokio::time::timeout(within, flushed).await.map_err(|_| {
-            Fault::unavailable(format!("cannot write to topic {} in time", self.topic))
+            Fault::unavailable(message!("cannot write to topic {} in time", self.topic))
         })?
     }
 

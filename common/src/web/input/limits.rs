@@ -92,7 +92,7 @@ impl WebInput {
             && let Some(free_bytes) = platform::free_bytes(&disk.folder)
             && free_bytes < disk.reserve_bytes.saturating_add(bytes)
         {
-            let cause = format!(
+            let cause = message!(
                 "it has {} or more, and the disk for temporary files has only {} left; hint: make room, or choose another directory",
                 size_text(meter.bytes),
                 size_text(free_bytes)
@@ -118,7 +118,7 @@ impl WebInput {
     }
 
     fn too_large(&self, max_bytes: u64) -> Fault {
-        let cause = format!(
+        let cause = message!(
             "it has more than {}, the limit of a download; hint: if it really is so large, raise the limit",
             size_text(max_bytes)
         );

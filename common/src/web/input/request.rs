@@ -1,11 +1,8 @@
 //! Requests for an input at a URL. Unlike those for a store, they follow redirects.
 
-use std::{
-    fmt,
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use parking_lot::Mutex;
@@ -19,7 +16,7 @@ use super::{
     setback::{Setback, WebFailure},
 };
 use crate::{
-    Digest, Fault, FaultKind,
+    Digest, Fault, FaultKind, Message, ToMessage,
     web::{
         client::input_client,
         failure::RequestFailure,
@@ -175,7 +172,7 @@ impl WebInput {
     }
 
     /// Returns an error of this input. It has no query, also if `cause` repeats the words of the server.
-    pub fn fault(&self, kind: FaultKind, cause: impl fmt::Display) -> Fault {
+    pub fn fault(&self, kind: FaultKind, cause: impl ToMessage) -> Fault {
         let query = self.address.query().unwrap_or_default();
         let encoded_values = query.split('&').map(|parameter| {
             parameter
@@ -185,13 +182,13 @@ impl WebInput {
         });
         let decoded_values = self.address.query_pairs().map(|(_, value)| value);
 
-        let mut cause = cause.to_string();
+        let mut cause = cause.to_message();
         for value in encoded_values.chain(decoded_values) {
             if value.len() >= SECRET_BYTES {
-                cause = cause.replace(&*value, "…");
+                cause.replace_value(&value, "…");
             }
         }
-        Fault::new(kind, format!("cannot read {}: {cause}", self.shown()))
+        Fault::new(kind, message!("cannot read {}: {cause}", self.shown()))
     }
 
     /// Returns the URL without its query.
@@ -209,7 +206,7 @@ impl WebInput {
     }
 
     /// Returns a temporary failure.
-    pub(super) fn failure(&self, setback: Setback, cause: impl fmt::Display) -> WebFailure {
+    pub(super) fn failure(&self, setback: Setback, cause: impl ToMessage) -> WebFailure {
         let fault = self.fault(FaultKind::Unavailable, cause);
         WebFailure { fault, setback }
     }
@@ -222,7 +219,7 @@ impl WebInput {
             Setback::Failed
         };
         let failure = RequestFailure::of(error, self.has_responded());
-        let cause = format!("{}{}", self.redirect_prefix(url), failure.explanation);
+        let cause = message!("{}{}", self.redirect_prefix(url), failure.explanation);
         if failure.is_lasting {
             return self.fault(FaultKind::Configuration, cause).into();
         }
@@ -288,7 +285,7 @@ impl WebInput {
             return Err(fault.clone().into());
         }
         let refused = |why: &str| {
-            let cause = format!("{why}; hint: use the address of the data itself");
+            let cause = message!("{why}; hint: use the address of the data itself");
             self.fault(FaultKind::Configuration, cause)
         };
 
@@ -331,14 +328,14 @@ impl WebInput {
 
         if status == StatusCode::ACCEPTED {
             let cause =
-                format!("{start}, as it is still preparing the file; hint: try again later");
+                message!("{start}, as it is still preparing the file; hint: try again later");
             return self.failure(setback, cause);
         }
         if setback != Setback::Final {
-            return self.failure(setback, format_args!("{start}; hint: try again later"));
+            return self.failure(setback, message!("{start}; hint: try again later"));
         }
         if let Some(cause) = unknown_login(response) {
-            let fault = self.fault(FaultKind::Configuration, format_args!("{start}: {cause}"));
+            let fault = self.fault(FaultKind::Configuration, message!("{start}: {cause}"));
             return fault.into();
         }
 
@@ -347,30 +344,40 @@ impl WebInput {
             _ => FaultKind::Configuration,
         };
         let advice = self.advice_for(response);
-        self.fault(kind, format_args!("{start}; {advice}")).into()
+        self.fault(kind, message!("{start}{advice}")).into()
     }
 
     /// Returns what the user can do about a response that no retry changes.
-    fn advice_for(&self, response: &Response) -> &'static str {
+    fn advice_for(&self, response: &Response) -> Message {
         match response.status().as_u16() {
             401 | 403 if !is_same_server(&self.address, response.url()) => {
-                "hint: no credential follows a redirect, so use an address on that server"
+                message!(
+                    "; hint: no credential follows a redirect, so use an address on that server"
+                )
             }
             401 if self.login.is_some() => {
-                "it refuses the user or the password; hint: correct them in ~/.netrc, or in the file that NETRC names"
+                message!(
+                    "; it refuses the user or the password; hint: correct them in ~/.netrc, or in the file that NETRC names"
+                )
             }
             // ArcGIS uses 498 and 499 for an invalid and for a missing token.
             401 | 403 | 498 | 499 if self.address.query().is_some() => {
-                "hint: check that you may read it, and that a token in the address has not expired"
+                message!(
+                    "; hint: check that you may read it, and that a token in the address has not expired"
+                )
             }
             401 => {
-                "hint: use HTTPS, and write the user and the password for this host into ~/.netrc"
+                message!(
+                    "; hint: use HTTPS, and write the user and the password for this host into ~/.netrc"
+                )
             }
-            403 => "hint: check that it exists, and that you may read it",
+            403 => message!("; hint: check that it exists, and that you may read it"),
             407 => {
-                "the proxy refuses the user or the password; hint: correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT"
+                message!(
+                    "; the proxy refuses the user or the password; hint: correct them in HTTP_PROXY, as in http://USER:PASSWORD@HOST:PORT"
+                )
             }
-            _ => "hint: check the URL",
+            _ => message!("; hint: check the URL"),
         }
     }
 }

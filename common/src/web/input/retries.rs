@@ -11,7 +11,6 @@ use crate::{
     Fault,
     clock::{Stopwatch, TEST_SPEED},
     fault::{RetrySettings, pause},
-    message::without_advice,
 };
 
 /// Maximum time from the first failure of a request to its last attempt.
@@ -122,10 +121,7 @@ impl RequestRetries<'_> {
         if is_warning_due {
             self.last_warning = Some(waited);
             let seconds = pause.as_secs().max(1);
-            tracing::warn!(
-                "{}; asking again in {seconds} s",
-                without_advice(fault.message())
-            );
+            tracing::warn!("{}; asking again in {seconds} s", fault.message.statement());
         }
 
         // Only tests shorten the pauses. The time that they skip still counts as waited.
@@ -136,18 +132,18 @@ impl RequestRetries<'_> {
     }
 
     fn give_up(&self, fault: Fault, setback: Setback, waited: Duration) -> Fault {
-        let cause = without_advice(fault.message());
+        let cause = fault.message.statement();
         match setback {
             Setback::Final | Setback::Silent | Setback::TooLong => fault,
             Setback::Busy(Some(wait)) if wait > MAX_PAUSE => {
                 let seconds = wait.as_secs();
                 let detail =
-                    format!("{cause}, and asks to wait {seconds} s more; hint: try again then");
+                    message!("{cause}, and asks to wait {seconds} s more; hint: try again then");
                 self.input.dismiss(Fault::new(fault.kind, detail))
             }
             Setback::Busy(_) | Setback::Outage | Setback::Failed => {
                 let minutes = (waited.as_secs() + 30) / 60;
-                fault.adding(&format!("geoclaim has tried for {minutes} minutes"))
+                fault.adding(message!("geoclaim has tried for {minutes} minutes"))
             }
         }
     }
@@ -184,8 +180,9 @@ impl WebInput {
         );
         let remaining = real_timeout(FIRST_BYTE.saturating_sub(LONG_SILENCE));
         tokio::time::timeout(remaining, start).await.map_err(|_| {
-            let cause =
-                format!("the server has sent nothing for {minutes} minutes; hint: try again later");
+            let cause = message!(
+                "the server has sent nothing for {minutes} minutes; hint: try again later"
+            );
             self.failure(Setback::Silent, cause)
         })
     }

@@ -139,7 +139,9 @@ impl WebInput {
         path: &Path,
         mut known: Option<&Validators>,
     ) -> Result<Option<SavedFile>, Fault> {
-        let unproven = "the server does not say how long the file is, and no two downloads are equal; hint: try again later, or download and check the file yourself";
+        let unproven = message!(
+            "the server does not say how long the file is, and no two downloads are equal; hint: try again later, or download and check the file yourself"
+        );
         let mut last_fault = self.fault(FaultKind::Unavailable, unproven);
         // If a response does not show where it ends, two equal downloads prove that it is complete.
         let mut digests = Vec::new();
@@ -252,7 +254,7 @@ impl WebInput {
             // The readers of text decompress this themselves.
             "zstd" => self.copy(response, &mut destination).await,
             other => {
-                let cause = format!("its encoding {other:.20} is unknown; hint: check the server");
+                let cause = message!("its encoding {other:.20} is unknown; hint: check the server");
                 Err(self.fault(FaultKind::Malformed, cause).into())
             }
         }
@@ -295,8 +297,9 @@ impl WebInput {
 
     fn stalled(&self) -> WebFailure {
         let minutes = STALL.as_secs() / 60;
-        let cause =
-            format!("the answer has made no progress for {minutes} minutes; hint: try again later");
+        let cause = message!(
+            "the answer has made no progress for {minutes} minutes; hint: try again later"
+        );
         self.failure(Setback::Failed, cause)
     }
 
@@ -311,7 +314,7 @@ impl WebInput {
 
         // The writer returns this kind when the response exceeds its limit of bytes.
         if error.kind() == io::ErrorKind::OutOfMemory {
-            let cause = "an answer is too long for the memory; hint: check the server";
+            let cause = message!("an answer is too long for the memory; hint: check the server");
             return WebFailure {
                 fault: self.fault(FaultKind::TooLarge, cause),
                 setback: Setback::TooLong,
@@ -321,7 +324,7 @@ impl WebInput {
         // An error that is not from the operating system comes from the gzip decoder.
         if error.raw_os_error().is_none() {
             let cause =
-                format!("the compressed answer is damaged ({error}); hint: try again later");
+                message!("the compressed answer is damaged ({error}); hint: try again later");
             return self.failure(Setback::Failed, cause);
         }
         self.unsaved(error).into()
@@ -330,8 +333,8 @@ impl WebInput {
     /// Converts the error of a temporary file.
     pub fn unsaved(&self, error: &io::Error) -> Fault {
         let cause =
-            format!("its temporary file cannot be written: {error}; hint: make room for it");
-        Fault::configuration(self.fault(FaultKind::Configuration, cause).detail)
+            message!("its temporary file cannot be written: {error}; hint: make room for it");
+        Fault::configuration(self.fault(FaultKind::Configuration, cause).message)
             .caused_by(error)
             .about(crate::Setting::SpoolDirectory)
     }

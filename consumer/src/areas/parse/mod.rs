@@ -4,7 +4,9 @@ mod typed;
 
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::{Fault, FeatureFilter, limits, not_geojson, telemetry};
+use geoclaim_common::{
+    Fault, FeatureFilter, Message, Setting, ToMessage, limits, not_geojson, telemetry,
+};
 use geoclaim_geometry::{
     Bbox,
     geojson::{BodyCrs, Epsg, Mending, crs_name, member, scalar_text},
@@ -24,12 +26,20 @@ pub struct AreaError {
     /// Id of the area or its position in the file, or `the file`.
     pub area: String,
     /// Cause of the error and how to fix it.
-    pub problem: String,
+    pub problem: Message,
+    /// Whether the coordinates are in another CRS than the one that the areas declare.
+    pub is_of_crs: bool,
+}
+
+impl ToMessage for AreaError {
+    fn to_message(&self) -> Message {
+        message!("{}: {}", self.area, self.problem)
+    }
 }
 
 impl From<AreaError> for Fault {
     fn from(error: AreaError) -> Self {
-        Self::configuration(format!("cannot read areas: {error}"))
+        Self::configuration(message!("cannot read areas: {error}"))
     }
 }
 
@@ -147,7 +157,7 @@ fn parse(text: &[u8], nesting: Nesting<'_>) -> Result<Vec<Area>, AreaError> {
         |error| {
             area_error(
                 "the file",
-                format!(
+                message!(
                     "{error}; hint: if it is in Latin-1, convert it with iconv -f CP1252 -t UTF-8"
                 ),
             )
@@ -168,7 +178,7 @@ fn parse(text: &[u8], nesting: Nesting<'_>) -> Result<Vec<Area>, AreaError> {
     let mut areas = Vec::new();
     for document in serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>() {
         let parsed = document
-            .map_err(|error| area_error("the file", error))
+            .map_err(|error| area_error("the file", error.to_string()))
             .and_then(|document| parse_value(document.get(), nesting, &mut areas));
         if parsed.is_err() && not_geojson::is_other_format(text.as_bytes()) {
             let problem = not_geojson::problem(text.as_bytes());
@@ -179,10 +189,10 @@ fn parse(text: &[u8], nesting: Nesting<'_>) -> Result<Vec<Area>, AreaError> {
 
     if areas.is_empty() {
         let problem = match nesting.filter {
-            Some(filter) => format!(
+            Some(filter) => message!(
                 "no area matches {filter}; hint: check the names and the values of its properties"
             ),
-            None => "no areas found".to_owned(),
+            None => "no areas found".into(),
         };
         return Err(area_error("the file", problem));
     }
@@ -236,7 +246,7 @@ impl Nesting<'_> {
         }
 
         let epsg = reproject::named(&name)
-            .map_err(|cause| area_error(label, format!("{cause}; hint: {TRANSFORM}")))?;
+            .map_err(|cause| area_error(label, message!("{cause}; hint: {TRANSFORM}")))?;
         let crs = epsg.map_or(BodyCrs::IgnoredMember, BodyCrs::Epsg);
         Ok(Self { crs, ..self })
     }
@@ -291,7 +301,7 @@ fn parse_value(text: &str, nesting: Nesting<'_>, areas: &mut Vec<Area>) -> Resul
     }
 
     let document: Document<'_> =
-        serde_json::from_str(text).map_err(|error| area_error(&label, error))?;
+        serde_json::from_str(text).map_err(|error| area_error(&label, error.to_string()))?;
     let nesting = nesting.with_crs(&label, document.crs.map(|crs| crs.get().as_bytes()))?;
     if document.kind.as_deref() == Some("FeatureCollection") {
         // A member that is null stands for an empty list.
@@ -336,7 +346,7 @@ fn parse_value(text: &str, nesting: Nesting<'_>, areas: &mut Vec<Area>) -> Resul
         {
             return Err(area_error(
                 &id,
-                "a bbox is an area only in WGS 84; hint: give the area a polygon",
+                message!("a bbox is an area only in WGS 84; hint: give the area a polygon"),
             ));
         }
         (Some("Feature") | None, None, Some(bbox)) => {
@@ -344,7 +354,7 @@ fn parse_value(text: &str, nesting: Nesting<'_>, areas: &mut Vec<Area>) -> Resul
             Some(match distance_of(&id, document.properties)? {
                 Some(metres) => area
                     .widened(metres)
-                    .map_err(|error| area_error(&id, error.problem))?,
+                    .map_err(|error| area_error(&id, error))?,
                 None => area,
             })
         }
@@ -388,7 +398,7 @@ fn parse_array(
     }
 
     let elements: Vec<&RawValue> =
-        serde_json::from_str(text).map_err(|error| area_error(label, error))?;
+        serde_json::from_str(text).map_err(|error| area_error(label, error.to_string()))?;
     elements
         .into_iter()
         .try_for_each(|element| parse_value(element.get(), nesting.deeper(), areas))
@@ -435,11 +445,8 @@ fn area_of(
         return Area::as_written(id.into(), geometry, nesting.crs).ok_or_else(|| no_polygon(id));
     }
 
-    Area::in_system(id.into(), geometry, nesting.crs, metres).map_err(|error| {
-        // Areas have no setting for the reference system.
-        let transform = TRANSFORM.replace("-t_srs", "-s_srs EPSG:n -t_srs");
-        area_error(id, error.with_crs_advice(&transform))
-    })
+    Area::in_system(id.into(), geometry, nesting.crs, metres)
+        .map_err(|problem| area_error(id, problem))
 }
 
 /// Returns the distance around an area from its properties, in metres.
@@ -486,7 +493,9 @@ fn box_area(id: &str, numbers: &[f64]) -> Result<Area, AreaError> {
         ));
     };
     if south.abs().min(north.abs()) > 360.0 {
-        let problem = "the box is not in degrees; hint: for other coordinates, give a polygon such as 'SRID=2056;POLYGON((…))'";
+        let problem = message!(
+            "the box is not in degrees; hint: for other coordinates, give a polygon such as 'SRID=2056;POLYGON((…))'"
+        );
         return Err(area_error(id, problem));
     }
 
@@ -502,7 +511,8 @@ fn box_area(id: &str, numbers: &[f64]) -> Result<Area, AreaError> {
         });
     }
 
-    let bbox = Bbox::new(west, south, east, north).map_err(|error| area_error(id, error))?;
+    let bbox =
+        Bbox::new(west, south, east, north).map_err(|error| area_error(id, error.to_string()))?;
     Ok(Area::from_bbox(id, &bbox))
 }
 
@@ -543,10 +553,18 @@ fn no_polygon(area: &str) -> AreaError {
     area_error(area, "it is no polygon in the system of the others")
 }
 
-pub(super) fn area_error(area: &str, problem: impl ToString) -> AreaError {
+pub(super) fn area_error(area: &str, problem: impl ToMessage) -> AreaError {
+    // Areas have no setting for their CRS, so the message must not name that of the features.
+    let problem = problem.to_message();
+    let is_of_crs = problem.settings() == [Setting::Crs];
     AreaError {
         area: area.to_owned(),
-        problem: problem.to_string(),
+        problem: if is_of_crs {
+            problem.without_settings()
+        } else {
+            problem
+        },
+        is_of_crs,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Areas as people type or paste them: boxes and WKT.
 
 use geo_types::Geometry;
-use geoclaim_common::limits;
+use geoclaim_common::{Message, limits};
 use serde_json::json;
 use wkt::TryFromWkt as _;
 
@@ -101,10 +101,10 @@ pub(super) fn wkt_as_geojson(text: &str) -> Result<String, AreaError> {
 
 /// Converts the polygons of one WKT geometry to a line of GeoJSON. A prefix such as `SRID=2056;`
 /// becomes the member `crs`.
-fn one_geometry(text: &str) -> Result<String, String> {
+fn one_geometry(text: &str) -> Result<String, Message> {
     let (srid, wkt) = text.split_once(';').unzip();
     let geometry =
-        Geometry::try_from_wkt_str(wkt.unwrap_or(text)).map_err(|error| error.to_string())?;
+        Geometry::try_from_wkt_str(wkt.unwrap_or(text)).map_err(|error| message!("{error}"))?;
 
     let mut stack = vec![geometry];
     let mut polygons = Vec::new();
@@ -113,7 +113,11 @@ fn one_geometry(text: &str) -> Result<String, String> {
             Geometry::Polygon(polygon) => polygons.push(polygon),
             Geometry::MultiPolygon(parts) => polygons.extend(parts),
             Geometry::GeometryCollection(members) => stack.extend(members),
-            _ => return Err("a point or line needs a distance; hint: give a GeoJSON feature with the property radius_m".to_owned()),
+            _ => {
+                return Err(message!(
+                    "a point or line needs a distance; hint: give a GeoJSON feature with the property radius_m"
+                ));
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use geoclaim_common::{
-    Timestamp,
+    Message, Timestamp,
     kafka::DeliveredPosition,
     order::{Arrival, FeatureHistory},
     stream::{Header, LogPosition, StoredRecord},
@@ -248,7 +248,7 @@ impl<'a> LedgerDraft<'a> {
     pub(super) fn add<R>(
         &mut self,
         change: &Change,
-        build: impl FnOnce(bool) -> Result<R, String>,
+        build: impl FnOnce(bool) -> Result<R, Message>,
     ) -> (Effect, Option<R>) {
         let feature = ledger_hash(&change.feature_id);
         let event = event_key(&change.event_id, feature);
@@ -262,7 +262,7 @@ impl<'a> LedgerDraft<'a> {
 
         let record = match build(was_recorded) {
             Ok(record) => record,
-            Err(why) => return (Effect::Rejected(why), None),
+            Err(why) => return (Effect::Rejected(why.sentence()), None),
         };
 
         // The event counts as recorded from now on. Its position is known only after the write.

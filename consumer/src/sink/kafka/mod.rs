@@ -146,7 +146,7 @@ impl TopicSink {
         transactional_id: &str,
     ) -> Result<Self, Fault> {
         if output.topic == input.topic {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot write to topic {}: it is also the input topic; hint: choose another output topic",
                 input.topic
             )));
@@ -208,7 +208,7 @@ impl TopicSink {
     /// consumer, and is not rejected.
     #[must_use]
     pub fn with_guessed_limit(self, topic: &str) -> Self {
-        self.inner.state().beyond_guess = Some(Fault::configuration(format!(
+        self.inner.state().beyond_guess = Some(Fault::configuration(message!(
             "cannot write a record of more than {} bytes to topic {topic}: the broker does not tell its limit; hint: grant DescribeConfigs for the topic {topic}",
             self.inner.writer.max_bytes
         )));

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap, io};
 
 use geoclaim_common::{
-    Envelope,
+    Envelope, Message,
     envelope::{Content, InlineBody, InlineMember},
     kafka::TransactionRecord,
     limits,
@@ -36,7 +36,7 @@ enum RecordError {
     /// The record would exceed the limit of the topic.
     TooLarge { bytes: u64 },
     /// The reason why the change has no envelope.
-    Invalid(String),
+    Invalid(Message),
 }
 
 /// Builds output records.
@@ -59,11 +59,11 @@ impl RecordWriter {
         change: &'a Change,
         is_again: bool,
         buffer: &mut Vec<u8>,
-    ) -> Result<TransactionRecord<'a>, String> {
+    ) -> Result<TransactionRecord<'a>, Message> {
         self.build(change, is_again, buffer)
             .map_err(|error| match error {
                 RecordError::TooLarge { bytes } => self.too_large(bytes),
-                RecordError::Invalid(reason) => reason,
+                RecordError::Invalid(reason) => reason.into(),
             })
     }
 
@@ -87,7 +87,7 @@ impl RecordWriter {
                     return Err(RecordError::TooLarge { bytes: length });
                 }
                 feature(change, &self.form)
-                    .map_err(|error| RecordError::Invalid(error.to_string()))?
+                    .map_err(|error| RecordError::Invalid(message!("{error}")))?
             }
         };
 
@@ -118,10 +118,10 @@ impl RecordWriter {
             )
     }
 
-    fn too_large(&self, bytes: u64) -> String {
+    fn too_large(&self, bytes: u64) -> Message {
         let advice =
             "raise its max.message.bytes, or emit envelopes, which do not contain stored bodies";
-        format!(
+        message!(
             "cannot write a record of {bytes} bytes: the topic accepts at most {}; hint: {advice}",
             self.max_bytes
         )
@@ -185,7 +185,7 @@ fn feature<'a>(change: &'a Change, form: &LineForm) -> io::Result<Cow<'a, [u8]>>
 
 /// Returns the output envelope of a change. A feature that has left becomes a deletion. A stored
 /// body keeps its claim check, and an inline or clipped one is written inline.
-fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
+fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, Message> {
     let deletion = Envelope {
         version: change.version,
         occurred_at: change.occurred_at,
@@ -222,7 +222,7 @@ fn envelope(change: &Change, max_bytes: usize) -> Result<Envelope, String> {
             LongEdges::Suspect
         },
     };
-    let (extent, _) = measure(state.body.bytes(), &options).map_err(|error| error.to_string())?;
+    let (extent, _) = measure(state.body.bytes(), &options).map_err(|error| message!("{error}"))?;
 
     let mut others = BTreeMap::from([("areas".to_owned(), state.areas_json())]);
     if let Some(digest) = clipped_to(change) {

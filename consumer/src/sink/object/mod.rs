@@ -34,7 +34,7 @@ use std::{
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use geoclaim_common::{
-    ClaimCheck, Digest, Fault, FaultKind, Setting,
+    ClaimCheck, Digest, Fault, FaultKind, Message, Setting,
     envelope::Content,
     limits,
     store::{self, Store},
@@ -112,7 +112,7 @@ impl ObjectSink {
             .is_some_and(|degrees| !(degrees > 0.0 && degrees <= 10.0))
         {
             return Err(Fault::configuration(
-                "cannot clip: the tolerance for simplifying must be more than 0 and at most 10 degrees; hint: change it",
+                message!("cannot clip: the tolerance for simplifying must be more than 0 and at most 10 degrees; hint: change it"),
             ).about(Setting::Simplify));
         }
         store::check_creates(&store).await?;
@@ -247,7 +247,7 @@ impl ObjectSink {
                 }
             }
         }
-        Err(Fault::unavailable(format!(
+        Err(Fault::unavailable(message!(
             "cannot run job {}: another worker holds its lease",
             job.key
         )))
@@ -295,7 +295,11 @@ impl ObjectSink {
             clip(&body, &area.within(&bbox_of(&body)?), simplify, max_bytes)
         })
         .await
-        .unwrap_or_else(|error| Err(format!("cannot clip the body: the overlay failed: {error}")));
+        .unwrap_or_else(|error| {
+            Err(message!(
+                "cannot clip the body: the overlay failed: {error}"
+            ))
+        });
         let output = sealed(job, &self.parameters, clipped);
 
         // A large output keeps its core permit until it is written. This limits memory.
@@ -318,7 +322,7 @@ impl ObjectSink {
 
 /// Returns the effect of a change, from the results of its jobs. If several changes of a batch
 /// share a job, it counts as written only for the first of them.
-fn effect_of_jobs(jobs: &[Digest], ends: &mut HashMap<Digest, Result<JobEnd, String>>) -> Effect {
+fn effect_of_jobs(jobs: &[Digest], ends: &mut HashMap<Digest, Result<JobEnd, Message>>) -> Effect {
     if jobs.is_empty() {
         return Effect::NotStored;
     }
@@ -332,7 +336,7 @@ fn effect_of_jobs(jobs: &[Digest], ends: &mut HashMap<Digest, Result<JobEnd, Str
                 is_written = true;
                 refused = refused.or_else(|| end.refused.clone());
             }
-            Some(Err(why)) => refused = Some(why.clone()),
+            Some(Err(why)) => refused = Some(why.sentence()),
             Some(Ok(_)) | None => {}
         }
     }
@@ -380,7 +384,7 @@ impl Sink for ObjectSink {
                 match self.run(state, &job, &area).await {
                     Ok(end) => Ok((job.key, Ok(end))),
                     Err(fault) if fault.kind == FaultKind::Rejected => {
-                        Ok((job.key, Err(fault.detail)))
+                        Ok((job.key, Err(fault.message)))
                     }
                     Err(fault) => Err(fault),
                 }
@@ -392,7 +396,7 @@ impl Sink for ObjectSink {
             .buffer_unordered(JOBS_AT_ONCE)
             .collect()
             .await;
-        let mut ends: HashMap<Digest, Result<JobEnd, String>> =
+        let mut ends: HashMap<Digest, Result<JobEnd, Message>> =
             results.into_iter().collect::<Result<_, _>>()?;
 
         let mut unreported = self.unreported.lock();

@@ -13,7 +13,7 @@
 //! The SHA-256 covers all bytes before `,"sha256":`. `body_key` is the key of the stored body. An
 //! inline body has the key under which it would be stored.
 
-use geoclaim_common::digest::Digester;
+use geoclaim_common::{Message, digest::Digester};
 
 use super::job::{ClipJob, ClipParameters, PIPELINE};
 use crate::clip::TextPieces;
@@ -52,8 +52,10 @@ const AFTER_DIGEST: &str = r#""}}"#;
 pub(super) fn sealed(
     job: &ClipJob,
     parameters: &ClipParameters,
-    clipped: Result<TextPieces, String>,
+    clipped: Result<TextPieces, Message>,
 ) -> ClippedOutput {
+    // The text is stored, and a part of the object's digest.
+    let clipped = clipped.map_err(|why| why.to_string());
     let refused = clipped.as_ref().err().cloned();
     let mut pieces = clipped
         .unwrap_or_else(|why| format!(r#"{{"refused":{}}}"#, serde_json::Value::from(why)).into());

@@ -91,7 +91,7 @@ pub(super) async fn write(
         };
         tokio::time::sleep(PAUSE * attempt).await;
     }
-    Err(Fault::unavailable(format!(
+    Err(Fault::unavailable(message!(
         "cannot write {path}: other writers keep changing it"
     )))
 }
@@ -113,7 +113,7 @@ async fn keep_if_complete(store: &Store, path: &Path, job: &ClipJob) -> Result<W
         format!("cannot write {path}: the existing object is not a complete output of its job");
     let advice = "inspect it, then write beside it under a new generation, or overwrite it";
     Err(
-        Fault::new(FaultKind::Rejected, format!("{what}; hint: {advice}"))
+        Fault::new(FaultKind::Rejected, message!("{what}; hint: {advice}"))
             .about(Setting::Generation)
             .about(Setting::Existing),
     )

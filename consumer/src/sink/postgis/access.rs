@@ -135,7 +135,7 @@ impl LayerAccess {
             failures += 1;
             if failures == LAST_DOUBLING {
                 let name = self.tables.name();
-                let fault = Fault::unavailable(format!("another session has locked {name}"));
+                let fault = Fault::unavailable(message!("another session has locked {name}"));
                 telemetry::retried("use the layer", &fault, failures);
             }
             let settings = RetrySettings::default();

@@ -137,7 +137,7 @@ pub(super) async fn connect(
             if fault.kind == FaultKind::Unavailable && !is_read_only(&fault) {
                 Err(fault)
             } else {
-                Err(tables.outdated(&fault.detail).caused_by(&fault))
+                Err(tables.outdated(&fault.message).caused_by(&fault))
             }
         }
     }
@@ -241,6 +241,6 @@ mod tests {
         assert_eq!(find("north.roads").unwrap().schema(), Some("north"));
 
         let fault = find("rivers").unwrap_err();
-        assert!(fault.detail.contains("north.rivers"), "{fault}");
+        assert!(fault.to_string().contains("north.rivers"), "{fault}");
     }
 }

@@ -311,9 +311,9 @@ impl PostgisSink {
 
         match compare::differences(&mut connection, &self.settings(refused), batch).await {
             Err(fault) if self.access.read_only.is_some() && super::reading::is_read_only(&fault) => {
-                Err(Fault::configuration(format!(
+                Err(Fault::configuration(message!(
                     "cannot compare a large geometry: {}; hint: use a server and a role that allow temporary tables",
-                    fault.detail
+                    fault.message
                 )).caused_by(&fault))
             }
             compared => compared,

@@ -151,8 +151,7 @@ pub(super) async fn prepare(
     let version = version(&transaction, tables).await.map_err(|error| {
         let mut fault = cannot("read the schema version", &error);
         if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
-            fault.detail +=
-                "; hint: grant USAGE and CREATE on the schema, and use the role that owns the tables";
+            fault.message = message!("{fault}; hint: grant USAGE and CREATE on the schema, and use the role that owns the tables");
         }
         fault
     })?;
@@ -237,7 +236,7 @@ pub(super) fn check_version(version: i32) -> Result<usize, Fault> {
     let done = usize::try_from(version).unwrap_or(0);
     let known = MIGRATIONS.len();
     if done > known {
-        return Err(Fault::configuration(format!(
+        return Err(Fault::configuration(message!(
             "cannot use the PostgreSQL tables: the schema has version {version}, and this geoclaim supports up to {known}; hint: upgrade geoclaim"
         )));
     }
@@ -340,8 +339,8 @@ pub(super) fn unusable(tables: &LayerTables, error: &Error) -> Fault {
         Some(&SqlState::UNDEFINED_COLUMN | &SqlState::UNDEFINED_TABLE)
     ) {
         let name = tables.name();
-        fault.detail +=
-            &format!("; hint: restore it, or drop the table {name} to have it filled again");
+        fault.message =
+            message!("{fault}; hint: restore it, or drop the table {name} to have it filled again");
     }
     fault
 }
@@ -364,7 +363,8 @@ async fn create_schema(transaction: &Transaction<'_>, tables: &LayerTables) -> R
     let create = format!("CREATE SCHEMA {}", quoted(schema));
     transaction.batch_execute(&create).await.map_err(|error| {
         let mut fault = cannot(&format!("create the schema {schema}"), &error);
-        fault.detail += "; hint: ask an administrator to create it, or name another one";
+        fault.message =
+            message!("{fault}; hint: ask an administrator to create it, or name another one");
         fault.about(Setting::Layer)
     })
 }
@@ -463,9 +463,9 @@ async fn create_extension(transaction: &Transaction<'_>) -> Result<(), Fault> {
     let create = format!("CREATE EXTENSION IF NOT EXISTS postgis {schema}; {FIND_POSTGIS_LOCALLY}");
     transaction.batch_execute(&create).await.map_err(|error| {
         let fault = cannot("create the extension postgis", &error);
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "{}; hint: install PostGIS, or ask an administrator to run CREATE EXTENSION postgis",
-            fault.detail
+            fault.message
         ))
         .caused_by(&fault)
     })

@@ -69,7 +69,7 @@ fn read<T>(
     work: impl FnOnce(&Connection) -> Result<T, RowFailure>,
 ) -> Result<T, Fault> {
     let file = sqlite::open_copy_to_read(path).map_err(|why| {
-        Fault::configuration(format!("cannot open {}: {why}", path.display())).caused_by(&*why)
+        Fault::configuration(message!("cannot open {}: {why}", path.display())).caused_by(&*why)
     })?;
     read_in(&file, work).map_err(|failure| failure.in_file(path))
 }
@@ -335,7 +335,7 @@ fn fill_draft<T>(
 }
 
 fn cannot_create(path: &Path, error: &io::Error) -> Fault {
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "cannot create {}: {error}; hint: check its directory",
         path.display()
     ))

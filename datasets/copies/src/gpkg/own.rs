@@ -24,7 +24,9 @@ pub(super) fn run_blocking<T>(
     work: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, RowFailure> {
     let result = work.now_or_never().ok_or_else(|| {
-        Fault::unavailable("cannot keep your own values: a step has not ended; hint: pull again")
+        Fault::unavailable(message!(
+            "cannot keep your own values: a step has not ended; hint: pull again"
+        ))
     })?;
     Ok(result?)
 }

@@ -224,7 +224,7 @@ impl Links {
             let is_renumbered = referrer.targets_one_of(renumbered);
             record_moves(connection, referrer, &links, is_renumbered)?;
             if let Some(cause) = find_conflict(connection, referrer, &links, is_renumbered)? {
-                let detail = format!(
+                let detail = message!(
                     "cannot pull into the layer {layer:?}: the table {table} {cause}; hint: change that table, and pull again"
                 );
                 return Err(Fault::new(FaultKind::Rejected, detail).into());

@@ -71,7 +71,7 @@ impl RowFailure {
         let Self::Sqlite(error) = self else {
             return self;
         };
-        let detail = format!(
+        let detail = message!(
             "cannot write the layer {layer:?}: its rows break the {object} ({error}); hint: drop or change it, and pull again"
         );
         Fault::new(FaultKind::Rejected, detail).into()

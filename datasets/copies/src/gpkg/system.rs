@@ -72,7 +72,7 @@ pub(super) fn remove_wrong_definition(
     // A layer without the marker index is from another program, and relies on the definition.
     let foreign = connection.query_row(FOREIGN_LAYER, [id], |row| row.get::<_, String>(0));
     if let Some(foreign) = foreign.optional()? {
-        let detail = format!(
+        let detail = message!(
             "cannot pull into the layer {:?}: it needs SRS {id} for {}, but the layer {foreign:?} uses another definition under that number; hint: pull into another file",
             connection.tables.name(),
             shape.system

@@ -55,8 +55,8 @@ impl<'a, D: OwnDatabase> AsideTable<'a, D> {
                    digest text, likeness text, compared text, PRIMARY KEY (entry, name))"
             );
             database.query_all(&create, &[]).await.map_err(|fault| match fault.kind {
-                FaultKind::Rejected => Fault::new(fault.kind, format!(
-                    "cannot create the table {table} for your own values, whose rows leave: {}; the copy is unchanged; hint: pull once with a role that may create tables", fault.detail
+                FaultKind::Rejected => Fault::new(fault.kind, message!(
+                    "cannot create the table {table} for your own values, whose rows leave: {}; the copy is unchanged; hint: pull once with a role that may create tables", fault.message
                 )).caused_by(&fault),
                 _ => fault,
             })?;

@@ -444,7 +444,7 @@ impl LeavingRows {
                 .try_in_savepoint(&clear, &[&json(batch)], batch.len())
                 .await?;
             if !is_cleared {
-                let detail = format!(
+                let detail = message!(
                     "cannot pull into the layer {:?}: rows with your own values become other features, and a constraint or trigger of yours refuses to reset these values; the copy is unchanged; hint: let your columns take their defaults, and pull again",
                     layer.tables.name()
                 );

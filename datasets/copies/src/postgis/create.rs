@@ -1,6 +1,5 @@
 //! Creates the table of a shape, with its key, its spatial index and its bookkeeping.
 
-use geoclaim_common::message::without_advice;
 use geoclaim_common::{Fault, FaultKind, postgres::FIND_POSTGIS_LOCALLY};
 use geoclaim_consumer::database::{LayerTables, quoted};
 use geoclaim_geometry::system::WGS_84;
@@ -107,8 +106,8 @@ pub(super) async fn add_crs(session: &Session, shape: &TableShape) -> Result<(),
         .query(ADD, &[&srid, &authority, &code, &crs.wkt()])
         .await;
     added.map(drop).map_err(|fault| {
-        let cause = without_advice(&fault.detail);
-        let detail = format!("cannot add {crs} to spatial_ref_sys: {cause}; hint: let an administrator run GRANT INSERT ON spatial_ref_sys TO ROLE, and for a long definition ALTER TABLE spatial_ref_sys ALTER srtext TYPE text");
+        let cause = fault.message.statement();
+        let detail = message!("cannot add {crs} to spatial_ref_sys: {cause}; hint: let an administrator run GRANT INSERT ON spatial_ref_sys TO ROLE, and for a long definition ALTER TABLE spatial_ref_sys ALTER srtext TYPE text");
         Fault::new(fault.kind, detail).caused_by(&fault)
     })
 }
@@ -155,7 +154,7 @@ pub(super) async fn columns(
 pub(super) fn missing_key_fault(tables: &LayerTables, layout: &TableLayout) -> Fault {
     let layer = tables.name();
     let key = &layout.key_name;
-    let detail = format!(
+    let detail = message!(
         "cannot pull into the layer {layer:?}: it has lost the column {key:?}, which ties your own values to their features; hint: restore that column, or remove your values, and pull again"
     );
     Fault::new(FaultKind::Rejected, detail)

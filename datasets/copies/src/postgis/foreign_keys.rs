@@ -120,7 +120,7 @@ impl PeerKey {
                 "the foreign key {name} of {table} is dropped, because its tables no longer have what it needs; it was {definition}"
             )))
         } else {
-            let detail = format!(
+            let detail = message!(
                 "cannot pull: the release breaks your foreign key {name} of {table} ({cause}); the copy is unchanged; hint: drop that key, or let the publisher correct the rows"
             );
             Err(Fault::new(FaultKind::Rejected, detail).caused_by(&cause))

@@ -223,9 +223,9 @@ fn with_layer_context(layer: &str, fault: Fault) -> Fault {
         FaultKind::Unavailable => "pull again",
         _ => "remove the cause, and pull again",
     };
-    let detail = format!(
+    let detail = message!(
         "cannot write the layer {layer:?}: {}; hint: {advice}",
-        fault.detail
+        fault.message
     );
     Fault::new(fault.kind, detail).caused_by(&fault)
 }

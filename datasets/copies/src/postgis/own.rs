@@ -116,7 +116,7 @@ impl OwnDatabase for Session {
 
         let [table, existing, untrusted_owner] = <[String; 3]>::try_from(row).unwrap_or_default();
         if !untrusted_owner.is_empty() {
-            let detail = format!(
+            let detail = message!(
                 "cannot use the table {table} for your own values: its owner {untrusted_owner} may not write the layer {:?}; hint: give it to the owner of the layer if you trust it, or rename it",
                 tables.name()
             );

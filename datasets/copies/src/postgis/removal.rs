@@ -68,7 +68,7 @@ async fn each_row(
 }
 
 fn sort_fault(error: std::io::Error) -> Fault {
-    Fault::unavailable(format!(
+    Fault::unavailable(message!(
         "cannot sort the ids: {error}; hint: make room for temporary files"
     ))
     .caused_by(&error)

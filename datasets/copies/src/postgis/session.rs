@@ -216,7 +216,7 @@ impl Session {
                 .and_then(|row| row.get::<_, Option<String>>(0))
                 .unwrap_or_else(|| "another session".to_owned());
             if started.elapsed() > LOCK_TIMEOUT {
-                return Err(Fault::unavailable(format!(
+                return Err(Fault::unavailable(message!(
                     "cannot change the table {names}: {holders} has used it for ten minutes; hint: end that transaction, and pull again"
                 )));
             }

@@ -77,7 +77,7 @@ pub(super) async fn restore(
 ) -> Result<(), Fault> {
     if definition(session, change.shape).await? == SridDefinition::Other {
         let srid = change.shape.system.srid();
-        let detail = format!(
+        let detail = message!(
             "cannot pull into the layer {:?}: spatial_ref_sys has another definition for its SRID {srid}; hint: delete that row, and pull again",
             tables.name()
         );

@@ -15,7 +15,7 @@ pub(super) fn values<'a>(row: &'a TableRow, layout: &TableLayout) -> Result<Vec<
         if matches!(value, Cell::Text(text) if has_nul(text, column.kind)) {
             let id = &row.id;
             let name = &column.name;
-            let detail = format!(
+            let detail = message!(
                 "cannot write the feature {id:?}: PostgreSQL cannot store the character NUL in its column {name:?}; hint: remove it from the source"
             );
             return Err(Fault::new(FaultKind::Rejected, detail));

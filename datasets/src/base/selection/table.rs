@@ -79,7 +79,7 @@ fn chosen_columns(names: &[String], source: &TableShape) -> Result<Vec<SchemaCol
             None if is_geometry_or_id(name, source) => {}
             None => {
                 let cause = no_such_column(name, &source.columns);
-                return Err(Fault::configuration(format!(
+                return Err(Fault::configuration(message!(
                     "cannot choose the columns: {cause}; hint: name only columns that it has"
                 )));
             }
@@ -114,7 +114,7 @@ impl TableChoice {
             // This fails if geoclaim cannot transform to the target CRS.
             self.system()?;
             source.system.check_transformable().map_err(|cause| {
-                Fault::configuration(format!("{cause}; hint: keep the CRS of the dataset, and transform the result with ogr2ogr -t_srs")).about(Setting::ToCrs)
+                Fault::configuration(message!("{cause}; hint: keep the CRS of the dataset, and transform the result with ogr2ogr -t_srs")).about(Setting::ToCrs)
             })?;
             schema = TableShape {
                 measures: schema.measures,
@@ -159,7 +159,7 @@ impl TableChoice {
 /// Parses the name of a CRS that geoclaim can transform to; `None` for WGS 84.
 fn parse_transformable_crs(name: &str) -> Result<Option<Epsg>, Fault> {
     reproject::named(name).map_err(|why| {
-        Fault::configuration(format!(
+        Fault::configuration(message!(
             "{why}; hint: choose another CRS, or transform the result with ogr2ogr -t_srs"
         ))
     })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{Fault, FeatureFilter, Setting, message::without_advice};
+use geoclaim_common::{Fault, FeatureFilter, Setting};
 use geoclaim_producer::plumbing::{columns_by_table, listed};
 
 use super::TableChoice;
@@ -17,7 +17,7 @@ pub(crate) struct TableSelection {
 
 /// Returns the error for a job that can take only one of several tables.
 pub(crate) fn needs_one_table(action: &str, tables: &[impl AsRef<str>]) -> Fault {
-    let detail = format!(
+    let detail = message!(
         "cannot {action}: there are several tables, {}; hint: name one",
         listed(tables)
     );
@@ -31,11 +31,11 @@ fn check_among(name: &String, tables: &[String], whose: &str) -> Result<(), Faul
     }
     let cause = match tables {
         [only] if only.is_empty() => {
-            "the dataset has only one table, which has no name; hint: leave out the name".to_owned()
+            message!("the dataset has only one table, which has no name; hint: leave out the name")
         }
-        _ => format!("{whose} are {}; hint: name one of them", listed(tables)),
+        _ => message!("{whose} are {}; hint: name one of them", listed(tables)),
     };
-    let detail = format!("cannot choose the table {name:?}: {cause}");
+    let detail = message!("cannot choose the table {name:?}: {cause}");
     Err(Fault::configuration(detail).about(Setting::Tables))
 }
 
@@ -50,7 +50,7 @@ impl TableSelection {
         let chosen = self.chosen_names(tables)?;
         let is_single = chosen.len() == 1;
         if !is_single && let Some(filter) = &for_all.filter {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot use the filter {:?}: it names none of the tables {}; hint: begin it with the table, a colon and a space",
                 filter.to_string(),
                 listed(&chosen)
@@ -92,28 +92,29 @@ impl TableSelection {
         }
 
         if chosen.is_empty() {
-            return Err(Fault::configuration(
-                "cannot choose the tables: the list is empty; hint: name one",
-            )
+            return Err(Fault::configuration(message!(
+                "cannot choose the tables: the list is empty; hint: name one"
+            ))
             .about(Setting::Tables));
         }
         Ok(chosen)
     }
 }
 
+/// The action of a refusal that concerns the whole input of a push.
+pub(crate) const OF_INPUT: &str = "cannot push the input";
+
 /// Names the table in an error that concerns only that.
 pub(crate) fn in_table(table: &str, fault: Fault) -> Fault {
-    // Only a named table and a message of the form `ACTION: CAUSE` can be combined.
-    if table.is_empty() || !without_advice(&fault.detail).contains(": ") {
+    let Some(action) = fault.message.action().filter(|_| !table.is_empty()) else {
         return fault;
-    }
-    let named = format!("the table {table:?}");
-    let detail = match fault.detail.split_once(": ") {
-        Some(("cannot push the input", rest)) => format!("cannot push {named}: {rest}"),
-        Some((action, rest)) if !action.contains(table) => format!("{action} of {named}: {rest}"),
-        _ => return fault,
     };
-    Fault::new(fault.kind, detail).caused_by(&fault)
+    let action = match action.to_string() {
+        action if action == OF_INPUT => message!("cannot push the table {table:?}"),
+        action if action.contains(table) => return fault,
+        action => message!("{action} of the table {table:?}"),
+    };
+    Fault::new(fault.kind, fault.message.clone().with_action(action)).caused_by(&fault)
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ fn listed_id(item: &Value, columns: &IdColumns) -> Result<String, Fault> {
     let cells: Vec<_> = texts.iter().map(|json| Cell::of_untyped(json)).collect();
     columns
         .id_of(&cells)
-        .map_err(|why| Fault::malformed(format!("cannot delete the id {item}: {why}")))
+        .map_err(|why| Fault::malformed(message!("cannot delete the id {item}: {why}")))
 }
 
 /// Replaces each id by the one that the table has for the same values of its key, which can be written

@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, Message, Setting,
     schema::SchemaColumn,
     values::{Cell, CellType, Column, JsonWriter, Spelling, members},
 };
@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// A row that the table cannot hold: its index, and why.
-type Misfit = (usize, String);
+type Misfit = (usize, Message);
 
 /// Converts the batches of upserts.
 struct UpsertFitter<'a> {
@@ -158,7 +158,9 @@ fn check_columns(
         .collect();
     if !unknown.is_empty() {
         let cause = format!("{name} has the columns {unknown:?}, which the table lacks");
-        let advice = "if they mark rows as deleted, first move these to the deleted ids; hint: push the whole table to add the columns, or leave them out";
+        let advice = message!(
+            "if they mark rows as deleted, first move these to the deleted ids; hint: push the whole table to add the columns, or leave them out"
+        );
         refusals.add("", refusal(&cause, advice).about(Setting::DropColumns));
     }
     refusals.check(OF_CHANGES)
@@ -287,7 +289,7 @@ impl UpsertFitter<'_> {
             }
             let values = values.map_err(|row| {
                 let value = Unfit::of(column, &rows.cell(column, row)).value;
-                let why = format!(
+                let why = message!(
                     "the column {name:?} has the type {kind}, which cannot hold the value {value} as it is; hint: correct the value, or push the whole table to change the type"
                 );
                 (row, why)
@@ -335,12 +337,15 @@ impl UpsertFitter<'_> {
                 _ => true,
             });
             if !matches_key || (self.replaces_members && has_id_member(&header)) {
-                let why =
-                    "its id differs from the value of its key; hint: give both the same value";
+                let why = message!(
+                    "its id differs from the value of its key; hint: give both the same value"
+                );
                 return Err((row, why.to_owned()));
             }
             if has_integer_ids && !id.parse::<i64>().is_ok_and(|number| number >= 0) {
-                let why = "the ids of the table are integers from 0 on; hint: correct the id, or push the whole table";
+                let why = message!(
+                    "the ids of the table are integers from 0 on; hint: correct the id, or push the whole table"
+                );
                 return Err((row, why.to_owned()));
             }
 

@@ -2,7 +2,6 @@
 
 use geoclaim_common::{
     Fault, FaultKind, NoteKind, Setting,
-    message::without_advice,
     schema::ColumnType,
     values::{CellType, Spelling},
 };
@@ -30,7 +29,7 @@ fn key_of(table: &ReleasedTable) -> Vec<String> {
 
 fn refusal_of_other_ids(table: &ReleasedTable, cause: &str) -> Fault {
     let source = table.id_source().unwrap_or(IdSource::Member);
-    let detail = format!(
+    let detail = message!(
         "cannot push the changes: the ids of the table come from {}, and {cause}; nothing was sent; hint: give the upserts the ids of the table, and name the column with them",
         describe_id_source(&source)
     );
@@ -42,9 +41,9 @@ pub(super) fn with_advice_for_ids(table: &ReleasedTable, fault: Fault) -> Fault 
     if fault.kind != FaultKind::Malformed || !fault.settings().contains(&Setting::IdRule) {
         return fault;
     }
-    let cause = without_advice(fault.message());
+    let cause = fault.message.statement();
     let source = describe_id_source(&table.id_source().unwrap_or(IdSource::Member));
-    let detail = format!(
+    let detail = message!(
         "{cause}; hint: the ids of the table come from {source}, so give the upserts a column with these, and name it"
     );
     Fault::malformed(detail).about(Setting::IdColumns)

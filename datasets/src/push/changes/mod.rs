@@ -10,7 +10,7 @@ mod geometries;
 mod keys;
 mod tables;
 
-use geoclaim_common::{Fault, FaultKind, Setting, message::without_advice};
+use geoclaim_common::{Fault, FaultKind, Setting, ToMessage};
 use geoclaim_shard::plumbing::{NoticeList, Worker};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -48,8 +48,8 @@ fn as_json(ids: impl IntoIterator<Item = impl Serialize>) -> Vec<Value> {
         .collect()
 }
 
-fn refusal(cause: &str, advice: &str) -> Fault {
-    let detail = format!("cannot push the changes: {cause}; nothing was sent; hint: {advice}");
+fn refusal(cause: &str, advice: impl ToMessage) -> Fault {
+    let detail = message!("cannot push the changes: {cause}; nothing was sent; hint: {advice}");
     Fault::new(FaultKind::Rejected, detail)
 }
 
@@ -143,7 +143,7 @@ impl PushJob {
         ];
         let mut refusals = Refusals::default();
         for (_, action, setting) in conflicts.into_iter().filter(|(is_set, ..)| *is_set) {
-            let detail = format!(
+            let detail = message!(
                 "cannot push the changes: they cannot {action}; hint: push the whole table for that"
             );
             refusals.add("", Fault::configuration(detail).about(setting));
@@ -163,8 +163,8 @@ impl PushJob {
         if self.changes.is_none() || fault.kind != FaultKind::Corrupt {
             return fault;
         }
-        let damage = without_advice(fault.message());
-        let detail = format!(
+        let damage = fault.message.statement();
+        let detail = message!(
             "cannot push the changes: the latest release is damaged: {damage}; hint: restore its files, or push the whole table and write all files anew"
         );
         Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)

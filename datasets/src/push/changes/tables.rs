@@ -112,7 +112,7 @@ fn check_known(name: &str, tables: &[String]) -> Result<(), Fault> {
     if tables.iter().any(|table| table == name) {
         return Ok(());
     }
-    let detail = format!(
+    let detail = message!(
         "cannot push changes to the table {name:?}: there are only {}; hint: name the table that they are for",
         listed(tables)
     );
@@ -152,7 +152,9 @@ impl PushJob {
             if (self.names_tables() || deleted.iter().any(|list| list.table().is_some()))
                 && !self.has_topic()
             {
-                let detail = "cannot push changes to a named table: the dataset is one table without a name; hint: name no table";
+                let detail = message!(
+                    "cannot push changes to a named table: the dataset is one table without a name; hint: name no table"
+                );
                 return Err(Fault::configuration(detail).about(Setting::Tables));
             }
             let (input, set) = self.upserts_of_only_table(latest, notices)?;

@@ -17,7 +17,7 @@ enum DatasetFolder {
 }
 
 pub(super) fn refusal_without_topic(topic: &str) -> Fault {
-    let detail = format!(
+    let detail = message!(
         "cannot push to the store alone: the dataset {topic} has a topic, whose consumers would miss this release; hint: connect to its brokers or its local directory"
     );
     Fault::new(FaultKind::Rejected, detail).about(Setting::Brokers)

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, iter, sync::Arc};
 
 use geoclaim_common::{
-    Clock as _, Fault, FaultKind, Setting,
+    Clock as _, Fault, FaultKind, Message, Setting,
     clock::{Stopwatch, SystemClock},
     encoding::LEVEL,
     store,
@@ -66,13 +66,13 @@ impl PushJob {
             check_folder(&directory, self.connection.topic_name())?;
         }
 
-        let cannot = |why: &str| Fault::configuration(format!("cannot push: {why}"));
+        let cannot = |why: Message| Fault::configuration(message!("cannot push: {why}"));
         self.prepare_changes()?;
         if self.sources.get_mut().is_empty() && self.restored.is_none() && self.changes.is_none() {
-            return Err(cannot("there is no input; hint: name a file"));
+            return Err(cannot(message!("there is no input; hint: name a file")));
         }
         if self.message.len() > MESSAGE_BYTES {
-            return Err(cannot(&format!(
+            return Err(cannot(message!(
                 "the message has more than {MESSAGE_BYTES} bytes; hint: shorten it"
             )));
         }
@@ -100,7 +100,7 @@ impl PushJob {
         self.settings.validate(None)?;
 
         if CurrentState::has_lifecycle(&self.connection).await {
-            return Err(cannot("a lifecycle rule of the bucket would delete the bodies; hint: remove the rule, and let the sweep delete them").about(Setting::Store));
+            return Err(cannot(message!("a lifecycle rule of the bucket would delete the bodies; hint: remove the rule, and let the sweep delete them")).about(Setting::Store));
         }
         Ok(())
     }

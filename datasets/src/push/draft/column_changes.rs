@@ -1,6 +1,6 @@
 //! Tells what a release makes public and what it removes, and gives the options that undo this.
 
-use geoclaim_common::{Fault, Setting, columns::column_option, message::HINT_LINE};
+use geoclaim_common::{Fault, Message, Setting, columns::column_option};
 use geoclaim_shard::plumbing::NoticeList;
 
 use super::release::ReleaseDraft;
@@ -13,12 +13,12 @@ use crate::{
 };
 
 /// Returns advice that releases some columns beside the public ones of a table, and nothing else.
-pub(super) fn advice_to_release(table: &ReleasedTable, columns: &[String]) -> String {
+pub(super) fn advice_to_release(table: &ReleasedTable, columns: &[String]) -> Message {
     let choice = &table.rules.columns;
     let mut public = choice.kept.clone().unwrap_or_else(|| table.column_names());
     public.retain(|name| choice.has(name));
     add_names(&mut public, columns);
-    format!(
+    message!(
         "to release {}, push once with this choice of columns:\n  --columns {}",
         listed(columns),
         column_option(&table.name, &public)
@@ -36,7 +36,7 @@ fn only_in(table: &ReleasedTable, other: Option<&ReleasedTable>) -> Vec<String> 
 impl ReleaseDraft {
     /// Returns advice for each table that loses columns as a side effect: of a rollback, or of a
     /// list that adds others.
-    fn advice_for_lost_columns(&self, latest: &Release) -> Vec<String> {
+    fn advice_for_lost_columns(&self, latest: &Release) -> Vec<Message> {
         self.tables
             .iter()
             .filter_map(|examined| self.advice_for_table(&examined.table, latest))
@@ -45,7 +45,7 @@ impl ReleaseDraft {
 
     /// Returns the options that would release the columns which a table newly withholds as a side
     /// effect; `None` if it loses none in that way.
-    fn advice_for_table(&self, table: &ReleasedTable, latest: &Release) -> Option<String> {
+    fn advice_for_table(&self, table: &ReleasedTable, latest: &Release) -> Option<Message> {
         let old = latest.table(&table.name)?;
         let mut lost = only_in(old, Some(table));
         lost.retain(|name| table.rules.withholds(name));
@@ -66,8 +66,8 @@ impl ReleaseDraft {
         if hints.is_empty() || !refusal.settings().contains(&Setting::SchemaChange) {
             return refusal;
         }
-        hints.push("or accept that copies lose these columns".to_owned());
-        refusal.advising(&hints.join(HINT_LINE))
+        hints.push(message!("or accept that copies lose these columns"));
+        hints.into_iter().fold(refusal, Fault::advising)
     }
 
     /// Tells of each changed column, and warns of those that are lost as a side effect.
@@ -78,11 +78,15 @@ impl ReleaseDraft {
             let is_exact = !old.is_some_and(ReleasedTable::has_values_of_format_1);
             for change in column_changes(before, &table.schema.columns, is_exact) {
                 let change = of_table(&table.name, &change);
-                notices.give(Notice::ColumnChanged { change });
+                notices.give(Notice::ColumnChanged {
+                    change: change.sentence(),
+                });
             }
         }
         for advice in self.advice_for_lost_columns(latest) {
-            notices.give(Notice::ColumnsWithheld { advice });
+            notices.give(Notice::ColumnsWithheld {
+                advice: advice.sentence(),
+            });
         }
     }
 }

@@ -92,15 +92,15 @@ impl<'a> Renamings<'a> {
             self.others.contains(new) && self.lost.iter().any(|lost| lost.name == old.name)
         });
         match undecided {
-            Some((new, old)) if old.rules.is_limited() => Err(rejected(&format!(
+            Some((new, old)) if old.rules.is_limited() => Err(rejected(message!(
                 "the dataset leaves out columns of the table {:?}, which is gone, and the new {new:?} could have their values; nothing was sent; hint: name the tables to release; hint: if that is one, name its columns to leave out again, or keep all with '{new}.*'",
                 old.name
             )).about(Setting::Tables).about(Setting::DropColumns).about(Setting::Columns)),
-            Some((new, old)) => Err(rejected(&format!(
+            Some((new, old)) => Err(rejected(message!(
                 "the table {:?} is gone, and the new {new:?} has its columns, but other rows or ids; nothing was sent; hint: name the tables to release",
                 old.name
             )).about(Setting::Tables)),
-            None if is_draft_empty => Err(rejected(&format!(
+            None if is_draft_empty => Err(rejected(message!(
                 "it has none of the tables of the dataset, but {:?}; nothing was sent; hint: name the tables to release",
                 self.others
             )).about(Setting::Tables)),

@@ -43,7 +43,7 @@ impl PushJob {
             return Err(several_with_topic());
         }
         if let Some(file) = before.files.first_damage(&release, worker)? {
-            let detail = format!(
+            let detail = message!(
                 "cannot roll back to release {number}: its file {file} is missing or damaged; hint: choose another release"
             );
             return Err(Fault::new(FaultKind::Corrupt, detail));
@@ -78,12 +78,14 @@ impl PushJob {
                 let advice = advice_to_release(&table, &exposure.columns);
                 let present = latest.table(&table.name);
                 if !has_values(&table) && present.is_some_and(has_values) {
-                    let detail = format!(
+                    let detail = message!(
                         "cannot roll back to release {number}: the dataset withholds all columns of its table; nothing was sent; hint: {advice} --allow-schema-change"
                     );
                     return Err(Fault::new(FaultKind::Rejected, detail));
                 }
-                column_notices.push(Notice::ColumnsWithheld { advice });
+                column_notices.push(Notice::ColumnsWithheld {
+                    advice: advice.sentence(),
+                });
             }
             draft
                 .tables

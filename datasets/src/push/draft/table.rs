@@ -387,9 +387,9 @@ impl PushJob {
         if !(rules.is_query && lacks_query) {
             return Ok(());
         }
-        let fault = rejected(
-            "the dataset comes from a query, which can have left out columns and rows, and this input has none; nothing was sent; hint: give the query again, or, if all rows of this input are public, take all columns and drop the private ones",
-        );
+        let fault = rejected(message!(
+            "the dataset comes from a query, which can have left out columns and rows, and this input has none; nothing was sent; hint: give the query again, or, if all rows of this input are public, take all columns and drop the private ones"
+        ));
         Err(fault.about(Setting::Sql).about(Setting::AllColumns))
     }
 
@@ -538,7 +538,7 @@ impl PushJob {
             })
             .collect();
         let sources = sources.map_err(|error| {
-            let detail = format!(
+            let detail = message!(
                 "cannot read the bounding box of the release before: {error}; hint: give another one, or drop it"
             );
             Fault::malformed(detail).about(Setting::NoBbox)
@@ -567,7 +567,7 @@ fn check_for_topic(table: &ReleasedTable) -> Result<(), Fault> {
     let Err(cause) = table.schema.system.check_transformable() else {
         return Ok(());
     };
-    Err(Fault::malformed(format!(
+    Err(Fault::malformed(message!(
         "cannot push the input to a topic, whose envelopes need WGS 84: {cause}; hint: push it to a store without a topic, or transform it: a file with ogr2ogr -t_srs EPSG:4326 FILE.gpkg FILE, and a table with --sql and ST_Transform"
     )))
 }

@@ -116,7 +116,7 @@ pub(super) fn check_restored(names: &[String]) -> Result<(), Fault> {
     if names.is_empty() {
         return Ok(());
     }
-    let detail = format!(
+    let detail = message!(
         "cannot roll back: that release cannot do without {}, which the dataset withholds; nothing was sent; hint: choose a later release, or push the earlier input",
         names.join(", ")
     );
@@ -143,7 +143,7 @@ impl<'a> Disclosure<'a> {
 
     fn refusal(&self, cause: &str) -> Fault {
         let advice = advice_to_release(self.table, &self.unrequested);
-        let detail = format!(
+        let detail = message!(
             "cannot push the input: {cause}; nothing was sent; hint: {advice}\nhint: otherwise, leave out the private columns too"
         );
         Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
@@ -152,7 +152,7 @@ impl<'a> Disclosure<'a> {
     /// Returns the refusal of a dataset whose name can be mistyped. The safe way out comes first.
     fn refusal_of_name(&self, cause: &str) -> Fault {
         let advice = advice_to_release(self.table, &self.unrequested);
-        let detail = format!(
+        let detail = message!(
             "cannot push the input: {cause}; nothing was sent; hint: if you mean that dataset, correct the name\nhint: {advice}\nhint: otherwise, leave out the private columns too"
         );
         Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
@@ -256,10 +256,14 @@ impl<'a> Disclosure<'a> {
 
         // Without geometry columns, the format has geometries of its own, as GeoJSON does.
         if now.is_empty() {
-            let detail = "cannot push the input: the dataset takes its geometries from chosen columns, and this format has its own, which can be more exact; nothing was sent; hint: push the former format, or, if these geometries are public, take all columns and drop the private ones again";
+            let detail = message!(
+                "cannot push the input: the dataset takes its geometries from chosen columns, and this format has its own, which can be more exact; nothing was sent; hint: push the former format, or, if these geometries are public, take all columns and drop the private ones again"
+            );
             return Some(Fault::new(FaultKind::Rejected, detail));
         }
-        let detail = "cannot push the input: its geometries come from other columns than before, which the dataset may withhold; nothing was sent; hint: name the columns with the geometry";
+        let detail = message!(
+            "cannot push the input: its geometries come from other columns than before, which the dataset may withhold; nothing was sent; hint: name the columns with the geometry"
+        );
         Some(Fault::new(FaultKind::Rejected, detail).about(Setting::GeometryColumns))
     }
 }

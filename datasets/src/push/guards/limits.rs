@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use geoclaim_common::{
-    Fault, FaultKind, Setting,
-    message::{FURTHER_CAUSE, NOTHING_SENT},
-};
+use geoclaim_common::{Fault, FaultKind, Message, Setting, ToMessage};
 use geoclaim_shard::plumbing::{DeleteLimit, is_within_limit};
 
 use super::refusals::{NAMED, OF_INPUT, of_table};
@@ -17,7 +14,7 @@ const ALL_NAMED: usize = 3 * NAMED;
 /// Why a release is refused.
 #[derive(Clone, Debug)]
 pub(crate) struct GuardViolation {
-    cause: String,
+    cause: Message,
     /// Setting that allows the release.
     setting: Setting,
     /// Name of the table; empty if it has none, or if the violation concerns the whole release.
@@ -25,9 +22,9 @@ pub(crate) struct GuardViolation {
 }
 
 impl GuardViolation {
-    fn new(cause: impl Into<String>, setting: Setting) -> Self {
+    fn new(cause: impl ToMessage, setting: Setting) -> Self {
         Self {
-            cause: cause.into(),
+            cause: cause.to_message(),
             setting,
             table: String::new(),
         }
@@ -51,7 +48,7 @@ impl GuardViolation {
         !self.table.is_empty() && matches!(self.setting, Setting::MaxDelete | Setting::MaxChange)
     }
 
-    fn text(&self) -> String {
+    fn text(&self) -> Message {
         of_table(&self.table, &self.cause)
     }
 }
@@ -91,14 +88,14 @@ impl Guards {
         names.sort();
         names.dedup();
         let cause = if names.is_empty() {
-            "the dataset has no named tables; hint: give the limit without a name".to_owned()
+            message!("the dataset has no named tables; hint: give the limit without a name")
         } else {
-            format!(
+            message!(
                 "the dataset has only {}; hint: correct the name",
                 listed(&names)
             )
         };
-        let fault = Fault::configuration(format!("cannot limit the table {name:?}: {cause}"));
+        let fault = Fault::configuration(message!("cannot limit the table {name:?}: {cause}"));
         let setting = if limits.max_delete.is_some() {
             Setting::MaxDelete
         } else {
@@ -155,13 +152,11 @@ impl Guards {
         let mut causes: Vec<_> = violations.iter().map(GuardViolation::text).collect();
         let others = causes.split_off(causes.len().min(ALL_NAMED)).len();
         if others > 0 {
-            causes.push(format!("it exceeds {others} more of the limits"));
+            causes.push(message!("it exceeds {others} more of the limits"));
         }
 
-        let detail = format!(
-            "{OF_INPUT}: {}; {NOTHING_SENT}; hint: check the input, or allow this{hint}",
-            causes.join(FURTHER_CAUSE)
-        );
+        let statement = Message::of_causes(OF_INPUT, causes).with_nothing_sent();
+        let detail = message!("{statement}; hint: check the input, or allow this{hint}");
         let settings = violations.iter().map(|violation| violation.setting);
         Some(settings.fold(Fault::new(FaultKind::Rejected, detail), Fault::about))
     }

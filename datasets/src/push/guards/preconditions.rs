@@ -26,7 +26,7 @@ impl PushJob {
     pub(crate) fn check_parent(&self, latest: Option<&Release>) -> Result<(), Fault> {
         let name = self.connection.topic_name();
         if self.changes.is_some() && latest.is_none() {
-            let detail = format!(
+            let detail = message!(
                 "cannot push the changes: the dataset {name} has no release; hint: check its name and its store, or push the whole table first"
             );
             return Err(Fault::new(FaultKind::Missing, detail));
@@ -40,7 +40,7 @@ impl PushJob {
             0 => format!("the dataset {name} has no release"),
             _ => format!("the latest release is {number}"),
         };
-        let detail = format!(
+        let detail = message!(
             "cannot push the input: its parent is release {parent}, but {cause}; nothing was sent; hint: check whether it has been pushed already, or make it for the latest release"
         );
         Err(Fault::new(FaultKind::Rejected, detail).about(Setting::Parent))
@@ -77,7 +77,7 @@ impl PushJob {
             Some(_) => "check whether a file of changes was skipped, or push the whole table",
             None => "check the input",
         };
-        let detail = format!(
+        let detail = message!(
             "cannot push the input: the release would have {features} features, and {expected} are expected; nothing was sent; hint: {advice}"
         );
         Err(Fault::new(FaultKind::Rejected, detail).about(Setting::ExpectFeatures))

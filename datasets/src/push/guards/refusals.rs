@@ -2,15 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use geoclaim_common::{
-    Fault, FaultKind,
-    message::{FURTHER_CAUSE, HINT, HINT_LINE, MessageParts},
-};
+use geoclaim_common::{Fault, FaultKind, Message, ToMessage, message::MessageHint};
 
+pub(crate) use crate::base::selection::OF_INPUT;
 use crate::base::selection::in_table;
-
-/// Action of a refused push of whole tables.
-pub(crate) const OF_INPUT: &str = "cannot push the input";
 
 /// Action of a refused push of changes.
 pub(crate) const OF_CHANGES: &str = "cannot push the changes";
@@ -57,60 +52,51 @@ impl Refusals {
 
         let mut causes = Vec::new();
         let mut hints = Vec::new();
-        let mut outcome = None;
         let (listed, others) = self.0.split_at(self.0.len().min(NAMED));
-        for (table, fault) in listed {
-            let parts = MessageParts::of(fault.message());
-            for cause in &parts.causes {
-                causes.push(if parts.action.is_empty() || parts.action == action {
-                    of_table(table, cause)
-                } else {
-                    of_table(table, &format!("{}: {cause}", parts.action))
+        for (table, Fault { message, .. }) in listed {
+            let own_action = message.action().filter(|own| own.to_string() != action);
+            for cause in message.causes() {
+                causes.push(match own_action {
+                    Some(own_action) => of_table(table, message!("{own_action}: {cause}")),
+                    None => of_table(table, cause),
                 });
             }
-            outcome = outcome.or(parts.outcome);
-            let has_setting = !fault.settings().is_empty();
-            hints.extend(parts.hints.into_iter().map(|hint| (has_setting, hint)));
+            let has_setting = !message.settings().is_empty();
+            hints.extend(message.hints().iter().map(|hint| (has_setting, hint)));
         }
         if !others.is_empty() {
-            causes.push(format!("{} more", others.len()));
-        }
-
-        let mut detail = format!("{action}: {}", causes.join(FURTHER_CAUSE));
-        if let Some(outcome) = outcome {
-            detail += &format!("; {outcome}");
+            causes.push(message!("{} more", others.len()));
         }
 
         // The settings end the text, so the hints that they belong to come last.
         hints.sort_by_key(|(has_setting, _)| *has_setting);
-        let mut separator = HINT;
-        let mut printed_hints: Vec<&str> = Vec::new();
+        let mut distinct: Vec<MessageHint> = Vec::new();
         for (_, hint) in hints {
-            if printed_hints
+            let advice = hint.advice.to_string();
+            let is_given = distinct
                 .iter()
-                .any(|earlier| earlier.starts_with(hint.text))
-                && hint.command.is_none()
-            {
-                continue;
-            }
-            printed_hints.push(hint.text);
-            detail.extend([separator, hint.text]);
-            separator = HINT;
-            if let Some(command) = hint.command {
-                detail += &format!("\n  {command}");
-                separator = HINT_LINE;
+                .any(|earlier| earlier.advice.to_string().starts_with(&advice));
+            if hint.command.is_some() || !is_given {
+                distinct.push(hint.clone());
             }
         }
 
+        let mut refusal = Message::of_causes(action, causes).with_hints(distinct);
+        if listed
+            .iter()
+            .any(|(_, fault)| fault.message.outcome().is_some())
+        {
+            refusal = refusal.with_nothing_sent();
+        }
         let settings = listed.iter().flat_map(|(_, fault)| fault.settings());
-        Err(settings.fold(Fault::new(kind, detail), Fault::about))
+        Err(settings.fold(Fault::new(kind, refusal), Fault::about))
     }
 }
 
 /// Returns a cause with the name of its table, if that has one.
-pub(crate) fn of_table(table: &str, cause: &str) -> String {
+pub(crate) fn of_table(table: &str, cause: impl ToMessage) -> Message {
     match table {
-        "" => cause.to_owned(),
-        table => format!("in the table {table:?}, {cause}"),
+        "" => cause.to_message(),
+        table => message!("in the table {table:?}, {cause}"),
     }
 }

@@ -109,7 +109,7 @@ impl PushArguments<'_> {
         match content {
             Ok(FolderContent::Dataset) => Ok(Some(address)),
             Ok(FolderContent::OtherFiles) if !self.has_destination && self.paths.len() > 1 => {
-                let detail = format!(
+                let detail = message!(
                     "cannot push to {text}: it has files, and is no dataset; hint: choose another name, or if it is an input, name the store and the dataset"
                 );
                 Err(Fault::configuration(detail).about(Setting::Store))
@@ -119,7 +119,7 @@ impl PushArguments<'_> {
             // A new dataset would lack the rules of the one that the settings name, and so publish
             // what that withholds.
             Ok(FolderContent::Nothing) if self.has_other_store(&address) => {
-                let detail = format!(
+                let detail = message!(
                     "cannot read {text}: it does not exist, and its store has no dataset; hint: if it is an input, check the path; hint: to create a dataset there, give the URL as the name of the dataset"
                 );
                 Err(Fault::configuration(detail).about(Setting::Topic))
@@ -172,7 +172,7 @@ impl PushArguments<'_> {
         let (scheme, rest) = address.store.split_once("://").unwrap_or_default();
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let prefix = Key::from_url_path(prefix).map_err(|error| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot open the store: {error}; hint: check its URL"
             ))
         })?;

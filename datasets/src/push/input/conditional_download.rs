@@ -184,7 +184,9 @@ impl PushJob {
             validators.push(download.validators().cloned());
             let opened = task::spawn_blocking(move || source.with_download(download)).await;
             sources.push(opened.map_err(|error| {
-                Fault::unavailable(format!("cannot open a download: {error}; hint: push again"))
+                Fault::unavailable(message!(
+                    "cannot open a download: {error}; hint: push again"
+                ))
             })??);
         }
 

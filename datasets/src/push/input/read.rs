@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{Fault, FaultKind, Setting};
+use geoclaim_common::{Fault, FaultKind, Message, Setting};
 use geoclaim_producer::{
     Problem, ProblemKind, PublishSettings, Source,
     plumbing::ColumnLedger,
@@ -215,23 +215,23 @@ impl<'a> Input<'a> {
     }
 
     /// Returns what to do if the members of GeoJSON show that features are missing.
-    fn advice_for_collections(&self, reader: &TableReader) -> String {
+    fn advice_for_collections(&self, reader: &TableReader) -> Message {
         const NAME_ALL: &str = "name all pages in one command";
         const ACCEPT: &str = "if you want only these rows, accept the page";
         let sources = &self.facts.sources[..];
         if !sources.iter().any(|source| is_address(&source.name)) {
-            return NAME_ALL.to_owned();
+            return NAME_ALL.into();
         }
         if reader.notes.has_broken_page() {
-            return "try again later".to_owned();
+            return "try again later".into();
         }
 
         match sources {
-            [only] => Setting::AcceptPage.after(format!(
+            [only] => Setting::AcceptPage.after(message!(
                 "{NAME_ALL}; hint: if it is an OGC API, {}\nhint: {ACCEPT}",
                 advice_for_pages(&only.name)
             )),
-            _ => Setting::AcceptPage.after(format!("{NAME_ALL}; hint: {ACCEPT}")),
+            _ => Setting::AcceptPage.after(message!("{NAME_ALL}; hint: {ACCEPT}")),
         }
     }
 
@@ -244,15 +244,15 @@ impl<'a> Input<'a> {
             let advice = reader
                 .notes
                 .advice_for_pages()
-                .unwrap_or_else(|| self.advice_for_collections(reader));
-            return Err(Fault::malformed(format!(
+                .unwrap_or_else(|| self.advice_for_collections(reader).into());
+            return Err(Fault::malformed(message!(
                 "cannot push the input: {cause}; hint: {advice}"
             )));
         }
 
         // In a pipe, a mistyped name shows only now.
         match self.facts.columns.refusal() {
-            Some(problem) => Err(Fault::malformed(format!("cannot push {problem}"))),
+            Some(problem) => Err(Fault::malformed(message!("cannot push {problem}"))),
             None => Ok(()),
         }
     }
@@ -327,23 +327,23 @@ fn refusal(reader: &TableReader, first: &Problem, faulty: u64, total: u64) -> Fa
             None => "id".to_owned(),
         };
         Setting::IdRule.after(if faulty == 1 {
-            format!(
+            message!(
                 "cannot push {}: it has no {id}; hint: take the ids from a property, such as {names}",
                 first.at()
             )
         } else {
-            format!(
+            message!(
                 "cannot push {faulty} of {total} features: they have no {id}, such as {}; hint: take the ids from a property, such as {names}",
                 first.at()
             )
         })
     } else if first.place == Default::default() {
         // A source that cannot be opened has no line or row to name.
-        format!("cannot push {}: {}", first.source, first.problem)
+        message!("cannot push {}: {}", first.source, first.problem)
     } else if faulty == 1 {
-        format!("cannot push the input: a feature is faulty: {first}")
+        message!("cannot push the input: a feature is faulty: {first}")
     } else {
-        format!("cannot push the input: {faulty} of {total} features are faulty, such as {first}")
+        message!("cannot push the input: {faulty} of {total} features are faulty, such as {first}")
     };
 
     let kind = if first.kind == ProblemKind::Failed {

@@ -4,7 +4,7 @@
 //! the input is read again, and staged wholly. An input that can be read only once is staged wholly
 //! from the start.
 
-use geoclaim_common::{Fault, FaultKind, message::without_advice};
+use geoclaim_common::{Fault, FaultKind};
 use geoclaim_shard::plumbing::NoticeList;
 
 use crate::{Notice, Source, push::PushJob};
@@ -59,7 +59,7 @@ impl PushJob {
             return None;
         };
         *self.sources.lock() = sources;
-        let damage = without_advice(fault.message());
+        let damage = fault.message.statement();
         let cause = format!(
             "reading the input again, because the release before is damaged: {damage}; the new base takes all features from the input, and `geoclaim verify` names the older releases that stay damaged"
         );

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::values::{Cell, JsonWriter, PropertySurvey, members};
+use geoclaim_common::{
+    Message,
+    values::{Cell, JsonWriter, PropertySurvey, members},
+};
 use geoclaim_geometry::{
     geojson::scalar_text,
     system::NO_CODE,
@@ -159,9 +162,9 @@ impl<'a> StatisticsCollector<'a> {
     }
 
     /// Adds the id and the properties of a feature. Returns why no table can hold it, if that is so.
-    pub(super) fn add_feature(&mut self, id: &str, properties: &str) -> Result<(), String> {
-        let members =
-            members(properties).ok_or("its properties are no object; hint: correct them")?;
+    pub(super) fn add_feature(&mut self, id: &str, properties: &str) -> Result<(), Message> {
+        let members = members(properties)
+            .ok_or(message!("its properties are no object; hint: correct them"))?;
         let is_in_column = members
             .iter()
             .rfind(|(name, _)| name == self.id_column)

@@ -276,7 +276,7 @@ impl PushJob {
         let mut names = Vec::<String>::new();
         for name in requested.iter().chain(&self.added_tables) {
             let Some(name) = name_in_set(set, name) else {
-                let detail = format!(
+                let detail = message!(
                     "cannot push the table {name:?}: the input lacks it, and has {}; hint: correct the name",
                     listed(&set.listed())
                 );
@@ -284,7 +284,7 @@ impl PushJob {
             };
 
             if is_table_of_qgis(name) {
-                let detail = format!(
+                let detail = message!(
                     "cannot push the table {name:?}: it belongs to QGIS, and no copy takes it; hint: leave it out, and release the metadata"
                 );
                 return Err(Fault::configuration(detail).about(Setting::Describe));
@@ -300,10 +300,10 @@ impl PushJob {
         if released_names.is_empty() || set.listed().is_empty() {
             return Err(Fault::new(
                 FaultKind::Rejected,
-                "cannot push the input: it has no table; hint: check the input",
+                message!("cannot push the input: it has no table; hint: check the input"),
             ));
         }
-        let detail = format!(
+        let detail = message!(
             "cannot push the input: it has none of the tables {}, but {}; nothing was sent; hint: check the input, or name its tables and allow that",
             listed(released_names),
             listed(&set.listed())
@@ -319,7 +319,7 @@ impl PushJob {
             .iter()
             .find(|(name, _)| !tables.contains(name))
         {
-            Some((name, _)) => Err(Fault::configuration(format!(
+            Some((name, _)) => Err(Fault::configuration(message!(
                 "cannot choose the ids of the table {name:?}: the release has no table of this name; hint: correct the name"
             ))),
             None => Ok(()),
@@ -387,7 +387,7 @@ pub(crate) fn with_columns(
 }
 
 pub(crate) fn several_with_topic() -> Fault {
-    Fault::configuration(
-        "cannot push several tables to a topic: its consumers know only one; hint: push them to a store alone, or each as a dataset of its own",
-    )
+    Fault::configuration(message!(
+        "cannot push several tables to a topic: its consumers know only one; hint: push them to a store alone, or each as a dataset of its own"
+    ))
 }

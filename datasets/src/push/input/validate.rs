@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, Setting, limits, values::CellType};
+use geoclaim_common::{Fault, Message, Setting, limits, values::CellType};
 use geoclaim_geometry::system::ReferenceSystem;
 use geoclaim_producer::{
     Problem,
@@ -283,12 +283,12 @@ impl BatchValidation<'_> {
 
 /// Returns the rows that are too large or too deeply nested for a topic, by their indexes, each
 /// with the reason.
-fn oversized_rows(rows: &Rows, max_bytes: u64) -> BTreeMap<usize, String> {
+fn oversized_rows(rows: &Rows, max_bytes: u64) -> BTreeMap<usize, Message> {
     let mut reasons = BTreeMap::new();
     if rows.memory() as u64 > max_bytes {
         for (row, bytes) in rows.weights().into_iter().enumerate() {
             if bytes as u64 > max_bytes {
-                let why = format!(
+                let why = message!(
                     "the row has {bytes} bytes, and the limit is {max_bytes}; hint: raise the maximum size of a body"
                 );
                 reasons.insert(row, Setting::BodyBytes.after(why));
@@ -302,7 +302,7 @@ fn oversized_rows(rows: &Rows, max_bytes: u64) -> BTreeMap<usize, String> {
         }
         let texts = values.as_string::<i32>().iter().enumerate();
         for (row, _) in texts.filter(|(_, json)| json.is_some_and(is_too_deep)) {
-            let why = format!(
+            let why = message!(
                 "the column {:?} is nested more than {} levels deep; hint: ask the owner of the data to correct the value, or leave out the column",
                 column.name,
                 limits::JSON_DEPTH

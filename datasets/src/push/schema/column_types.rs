@@ -1,7 +1,7 @@
 //! Gives each column of an input one type for all its sources, and tells where only JSON holds them.
 
 use geoclaim_common::{
-    Setting,
+    Message, Setting,
     schema::{ColumnType, SchemaColumn},
     values::{CellType, Column},
 };
@@ -21,7 +21,7 @@ struct SourceColumn<'a> {
 pub(super) struct InputColumns {
     pub(super) columns: Vec<SchemaColumn>,
     /// What the publisher must know about their types.
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Message>,
 }
 
 /// What decides the columns of an input.
@@ -125,7 +125,7 @@ impl<'a> ColumnFacts<'a> {
         &self,
         name: &str,
         parts: &[&SourceColumn<'_>],
-        warnings: &mut Vec<String>,
+        warnings: &mut Vec<Message>,
     ) -> CellType {
         let mut distinct = Vec::<&SourceColumn<'_>>::new();
         for part in parts.iter().copied() {
@@ -146,7 +146,7 @@ impl<'a> ColumnFacts<'a> {
 
         if kinds.len() < 2 {
             if values.is_some_and(|values| values.are_mixed()) {
-                warnings.push(format!(
+                warnings.push(message!(
                     "no type holds all values of the property {name:?}, so it is JSON; give its values one type"
                 ));
             }
@@ -172,7 +172,7 @@ impl<'a> ColumnFacts<'a> {
             (Some(CellType::Json), wider)
                 if wider.is_nested() || (has_dates && *wider != CellType::Json) =>
             {
-                warnings.push(Setting::SchemaChange.after(format!(
+                warnings.push(Setting::SchemaChange.after(message!(
                     "the column {name:?} is {listed}, and stays JSON as in the release before; to make it {wider}, allow that change"
                 )));
                 return CellType::Json;
@@ -186,11 +186,11 @@ impl<'a> ColumnFacts<'a> {
                 CellType::Json => "JSON".to_owned(),
                 _ => format!("{common}, with JSON inside"),
             };
-            warnings.push(format!(
+            warnings.push(message!(
                 "the column {name:?} is {listed}, so it becomes {result}; give it one type in all files"
             ));
         } else if has_dates && ColumnType::of(&common) == ColumnType::Timestamp {
-            warnings.push(format!(
+            warnings.push(message!(
                 "the column {name:?} is {listed}, so each date becomes its midnight in UTC; for another time, give it one type in all files"
             ));
         }

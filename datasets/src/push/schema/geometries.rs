@@ -196,9 +196,9 @@ impl SchemaFacts<'_> {
             .map(|source| source.geometries.edges)
             .collect();
         if edges.len() > 1 {
-            return Err(Fault::malformed(
-                "cannot push the input: a table has one kind of edges, but only some sources have geodesic ones; hint: push them as two datasets",
-            ));
+            return Err(Fault::malformed(message!(
+                "cannot push the input: a table has one kind of edges, but only some sources have geodesic ones; hint: push them as two datasets"
+            )));
         }
         if crs.is_projected() || crs.is_local() {
             return Ok(None);
@@ -251,7 +251,7 @@ impl SchemaFacts<'_> {
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()
                 .join(", ");
-            return Err(Fault::malformed(format!(
+            return Err(Fault::malformed(message!(
                 "cannot push the input: a table has one CRS, but it has {names}; hint: transform it with ogr2ogr -t_srs"
             )));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use geoclaim_common::{Fault, FaultKind, Setting, schema::ColumnType};
+use geoclaim_common::{Fault, FaultKind, Setting, ToMessage, schema::ColumnType};
 use geoclaim_producer::{IdRule, publish::table::SourceFacts, source::EarlierKey};
 use geoclaim_shard::plumbing::NoticeList;
 
@@ -41,22 +41,22 @@ pub(crate) fn describe_id_source(source: &IdSource) -> String {
     }
 }
 
-pub(crate) fn warn_of_ids(notices: &NoticeList, table: &str, cause: String) {
+pub(crate) fn warn_of_ids(notices: &NoticeList, table: &str, cause: impl ToMessage) {
     notices.give(Notice::UnexpectedIds {
         table: table.to_owned(),
-        cause,
+        cause: cause.to_message().sentence(),
     });
 }
 
-pub(crate) fn rejected(cause: &str) -> Fault {
+pub(crate) fn rejected(cause: impl ToMessage) -> Fault {
     Fault::new(
         FaultKind::Rejected,
-        format!("cannot push the input: {cause}"),
+        message!("cannot push the input: {cause}"),
     )
 }
 
 /// Returns the refusal of the ids of a table.
-fn refusal(table: &str, cause: &str) -> Fault {
+fn refusal(table: &str, cause: impl ToMessage) -> Fault {
     let fault = rejected(cause);
     if table.is_empty() {
         return fault.about(Setting::IdRule);
@@ -78,7 +78,7 @@ fn check_withheld(table: &str, facts: &InputFacts) -> Result<(), Fault> {
         return Ok(());
     }
 
-    let cause = format!(
+    let cause = message!(
         "the ids are the values of {:?}, which the dataset leaves out; nothing was sent; hint: take other ids, or, if the key is public, name it among the columns to release",
         Vec::from_iter(columns)
     );
@@ -114,7 +114,7 @@ pub(crate) fn check_successor(table: &ReleasedTable, lost: &[&ReleasedTable]) ->
             .iter()
             .all(|name| has_name(&columns, name));
         if is_chosen && is_alike && table.rules.id_source.as_ref() != Some(&source) {
-            let cause = format!(
+            let cause = message!(
                 "it has the columns of a table that is gone, whose ids have come from {}; nothing was sent; hint: name the source of the ids",
                 describe_id_source(&source)
             );
@@ -374,7 +374,7 @@ impl IdPlan {
             return Ok(());
         }
 
-        let cause = format!(
+        let cause = message!(
             "its ids have come from {}, and would come from {}; nothing was sent; hint: check the input, or name the source of the ids",
             describe_id_source(old),
             describe_id_source(new)

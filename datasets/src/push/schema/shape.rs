@@ -6,7 +6,7 @@ use std::{
 };
 
 use geoclaim_common::{
-    Fault, Setting,
+    Fault, Message, Setting,
     schema::{ColumnType, SchemaColumn},
     values::{BinaryText, Spelling},
 };
@@ -52,16 +52,6 @@ pub(crate) fn family(kind: GeometryKind) -> &'static str {
     kind.straight().name().trim_start_matches("Multi")
 }
 
-/// Joins some warnings. The settings that they name go to the end.
-fn join_warnings(warnings: &[String]) -> String {
-    let (sentences, settings): (Vec<_>, Vec<_>) = warnings
-        .iter()
-        .map(|warning| Setting::split(warning))
-        .unzip();
-    let settings = settings.into_iter().flatten();
-    settings.fold(sentences.join("; "), |text, setting| setting.after(text))
-}
-
 /// Returns the columns and the CRS that a new table has unless its rows or further sources say otherwise.
 pub(crate) fn expected_table(source: &Arc<SourceFacts>) -> Option<ReleasedTable> {
     let mut stats = RowStatistics::default();
@@ -88,7 +78,9 @@ impl SchemaFacts<'_> {
     /// its types to `notes`.
     pub(crate) fn shape(&self, notes: &InputNotes) -> Result<TableShape, Fault> {
         if self.stats.properties.has_others() {
-            let detail = "cannot push the input: it has more than 1,000 properties, or one with an empty or overlong name; hint: choose the columns";
+            let detail = message!(
+                "cannot push the input: it has more than 1,000 properties, or one with an empty or overlong name; hint: choose the columns"
+            );
             return Err(Fault::malformed(detail).about(Setting::Columns));
         }
 
@@ -98,7 +90,7 @@ impl SchemaFacts<'_> {
         } = self.columns();
         self.mark_padded(&mut columns);
         if !warnings.is_empty() {
-            notes.add(NoteKind::MixedTypes, join_warnings(&warnings));
+            notes.add(NoteKind::MixedTypes, Message::joined(warnings, "; "));
         }
 
         let lacks_geometry = self
@@ -112,7 +104,7 @@ impl SchemaFacts<'_> {
                 .find(|source| source.geometries.is_absent)
         {
             return Err(
-                Fault::malformed(format!("cannot push the input: {} has no geometry, unlike the other files of its table; hint: leave it out, or push each file as a table", source.name)).about(Setting::AllTables)
+                Fault::malformed(message!("cannot push the input: {} has no geometry, unlike the other files of its table; hint: leave it out, or push each file as a table", source.name)).about(Setting::AllTables)
             );
         }
 

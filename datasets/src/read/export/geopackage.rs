@@ -18,9 +18,9 @@ use crate::{
 /// Derives the schema of a layer from the columns and geometry types that were found in a stream.
 fn infer_shape(schema: &TableSchema) -> Result<TableShape, Fault> {
     if schema.has_others {
-        return Err(Fault::malformed(
-            "cannot export to a GeoPackage: some properties cannot be columns; hint: export to .parquet or .geojson",
-        ));
+        return Err(Fault::malformed(message!(
+            "cannot export to a GeoPackage: some properties cannot be columns; hint: export to .parquet or .geojson"
+        )));
     }
 
     let kinds = &schema.geometry_types;
@@ -66,7 +66,7 @@ async fn check_not_a_copy(path: &Path) -> Result<(), Fault> {
 
     let name = path.display();
     let layer = &pulled.layer;
-    Err(Fault::configuration(format!(
+    Err(Fault::configuration(message!(
         "cannot export to {name}: that would replace a copy with the pulled layer {layer:?}; hint: pull into it, or choose another file"
     )))
 }
@@ -80,7 +80,7 @@ fn check_nothing_is_lost(path: &Path, draft: &Path) -> Result<(), Fault> {
         return Ok(());
     }
 
-    Err(Fault::configuration(format!(
+    Err(Fault::configuration(message!(
         "cannot export to {}: that would replace the file, which also has {}; hint: choose another file, or delete it first",
         path.display(),
         listed(&lost)

@@ -57,7 +57,7 @@ impl ExportFormat {
             "parquet" | "geoparquet" => Ok(Self::GeoParquet),
             "geojson" | "json" => Ok(Self::GeoJson),
             "geojsonl" | "geojsons" | "jsonl" | "ndjson" => Ok(Self::GeoJsonLines),
-            _ => Err(Fault::configuration(format!(
+            _ => Err(Fault::configuration(message!(
                 "cannot export to {}: its format is unknown; hint: end the name with .parquet, .gpkg, .geojson or .geojsonl; hint: for CSV or another format, convert such a file with ogr2ogr",
                 path.display()
             ))),
@@ -249,9 +249,9 @@ impl ExportTable {
             }
             ExportFormat::GeoJson => [&*collection, ",\n", "\n]}\n"],
             ExportFormat::GeoJsonLines if crs.is_some() => {
-                return Err(Fault::configuration(
-                    "cannot write lines of GeoJSON in this reference system: readers take them for WGS 84; hint: choose another format",
-                ));
+                return Err(Fault::configuration(message!(
+                    "cannot write lines of GeoJSON in this reference system: readers take them for WGS 84; hint: choose another format"
+                )));
             }
             ExportFormat::GeoJsonLines => ["", "\n", if self.is_empty() { "" } else { "\n" }],
         };
@@ -300,13 +300,13 @@ fn crs_member(crs: &ReferenceSystem) -> Option<String> {
 fn cannot_write(path: &Path, error: &io::Error) -> Fault {
     let name = path.display();
     if platform::is_in_use(error) && path.is_file() {
-        return Fault::unavailable(format!(
+        return Fault::unavailable(message!(
             "cannot replace {name}: it is open in another program, such as QGIS, or protected; hint: close it there, or choose another name"
         ));
     }
     // The whole error would name the temporary file.
     let cause = error.kind();
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "cannot write {name}: {cause}; hint: check the path"
     ))
     .caused_by(error)
@@ -349,5 +349,5 @@ fn sync_and_replace(file: tempfile::NamedTempFile, path: &Path) -> io::Result<()
 }
 
 pub(crate) fn unwritten(error: impl std::error::Error + 'static) -> Fault {
-    Fault::unavailable(format!("cannot write the features: {error}")).caused_by(&error)
+    Fault::unavailable(message!("cannot write the features: {error}")).caused_by(&error)
 }

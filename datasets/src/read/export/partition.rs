@@ -224,13 +224,13 @@ impl TablePartition {
     fn check_usable(&self, has_store: bool) -> Result<(), Fault> {
         let running = env!("CARGO_PKG_VERSION");
         if self.version != running {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot read the partition: geoclaim {} has made it, and this is {running}; hint: install one version on all machines",
                 self.version
             )));
         }
         if self.needs_token && !has_store {
-            let detail = format!(
+            let detail = message!(
                 "cannot read the partition from {}: the address had a token, which a partition does not contain; hint: give the worker the whole address",
                 self.store
             );
@@ -248,9 +248,10 @@ impl TablePartition {
         if files.pointer().await?.is_none() {
             return Err(no_dataset(url, Some(&self.dataset)));
         }
-        let detail = format!(
+        let detail = message!(
             "cannot read the partition: the store no longer has release {} of {}, as after a sweep or a restore; hint: make new partitions, and keep releases for as long as a job runs",
-            self.release, self.dataset
+            self.release,
+            self.dataset
         );
         Err(Fault::new(FaultKind::Missing, detail))
     }

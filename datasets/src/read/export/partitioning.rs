@@ -59,9 +59,9 @@ impl PartNeeds {
 }
 
 fn no_releases() -> Fault {
-    Fault::configuration(
-        "cannot make partitions: this is a stream, which has no releases; hint: push it as a dataset, or export it",
-    )
+    Fault::configuration(message!(
+        "cannot make partitions: this is a stream, which has no releases; hint: push it as a dataset, or export it"
+    ))
 }
 
 impl ReadJob {
@@ -86,7 +86,9 @@ impl ReadJob {
             self.settings.validate()?;
             let (url, _, memory) = self.origin.location();
             if memory.is_some() {
-                let detail = "cannot make partitions: only this process can reach the store; hint: name it by its URL or its directory";
+                let detail = message!(
+                    "cannot make partitions: only this process can reach the store; hint: name it by its URL or its directory"
+                );
                 return Err(Fault::configuration(detail).about(Setting::Store));
             }
             let needs_token = has_token(url);

@@ -187,7 +187,7 @@ impl ExportTable {
         if system.epsg == geoclaim_geometry::system::WGS_84 {
             return Ok(());
         }
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot show the features in WGS 84: they are in {system}; hint: write them to a .parquet file"
         )))
     }
@@ -296,7 +296,7 @@ impl TableSchema {
             ..rows.clone()
         };
         rows.conformed(&self.columns).map_err(|(_, unfit)| {
-            super::unwritten(std::io::Error::other(format!(
+            super::unwritten(std::io::Error::other(message!(
                 "no column holds {}",
                 unfit.value
             )))

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Message};
 use geoclaim_geometry::{
     extent::{LongEdges, MeasureOptions, measure_wkb},
     system::WGS_84,
@@ -42,7 +42,10 @@ pub(crate) fn straight_rows(
                 .map(|wkb| straight(wkb, schema.edges.as_deref(), ArcEdges::FromLesserEnd))
                 .transpose()
                 .map_err(|why| {
-                    Fault::malformed(format!("cannot read the feature {:?}: {why}", rows.id(row)))
+                    Fault::malformed(message!(
+                        "cannot read the feature {:?}: {why}",
+                        rows.id(row)
+                    ))
                 })
         })
         .collect::<Result<BinaryArray, _>>()?;
@@ -50,7 +53,7 @@ pub(crate) fn straight_rows(
 }
 
 /// Returns the GeoJSON feature that has only this geometry.
-pub(crate) fn feature_of_geometry(wkb: &[u8]) -> Result<Bytes, String> {
+pub(crate) fn feature_of_geometry(wkb: &[u8]) -> Result<Bytes, Message> {
     let mut text = wkb::to_geojson(wkb)?.geojson;
     text.insert_str(0, r#"{"type":"Feature","properties":null,"geometry":"#);
     text.push('}');

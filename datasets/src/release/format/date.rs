@@ -39,7 +39,7 @@ impl ReleaseDate {
         if self.0.since(now) <= CLOCK_SKEW {
             return Ok(());
         }
-        Err(Fault::configuration(format!(
+        Err(Fault::configuration(message!(
             "cannot date the release {}: that is in the future; hint: give an earlier date, or a time with your offset from UTC",
             self.0.to_rfc3339()
         )))
@@ -54,7 +54,7 @@ impl ReleaseDate {
             Some(_) => "",
             None => ", the time of its push",
         };
-        let detail = format!(
+        let detail = message!(
             "cannot date the release {}: release {} has the later date {}{origin}; hint: push the oldest version first, and import older versions into a new dataset",
             self.0.to_rfc3339(),
             latest.number,

@@ -153,7 +153,7 @@ pub(crate) fn encode_pointer(content: &impl Serialize) -> Vec<u8> {
 }
 
 fn needs_upgrade(cause: &str) -> Fault {
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "cannot read the dataset: {cause}; hint: upgrade geoclaim"
     ))
 }
@@ -466,7 +466,7 @@ impl ReleasedTable {
             .as_ref()
             .is_some_and(|text| text.len() as u64 > MANIFEST_BYTES)
         {
-            return Err(Fault::malformed(format!(
+            return Err(Fault::malformed(message!(
                 "cannot push the descriptions of a table: they have more than {MANIFEST_BYTES} bytes; hint: remove its largest styles"
             )));
         }
@@ -521,9 +521,10 @@ impl ReleaseTally {
         if self == expected {
             return Ok(());
         }
-        let detail = format!(
+        let detail = message!(
             "cannot read the release: its parts have {} features, and differ from the {} of its manifest; hint: let the publisher push all features again",
-            self.features, expected.features
+            self.features,
+            expected.features
         );
         Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend))
     }

@@ -130,7 +130,7 @@ impl<'de> Deserialize<'de> for KeepReleases {
         let text = String::deserialize(deserializer)?;
         with_minutes_spelled(&text)
             .parse()
-            .map_err(|fault: Fault| D::Error::custom(fault.detail))
+            .map_err(|fault: Fault| D::Error::custom(fault.message))
     }
 }
 

@@ -120,7 +120,7 @@ impl ReleaseFiles {
 
 /// Returns the error for a number whose file no kept manifest leads to.
 fn unverifiable_release(number: u64, gone: u64) -> Fault {
-    let detail = format!(
+    let detail = message!(
         "cannot find release {number}: the manifest of release {gone} is lost or no longer kept, so nothing shows that {number}.json belongs to the history of the latest release; hint: restore that manifest, or choose a later release"
     );
     Fault::new(FaultKind::Missing, detail)
@@ -135,7 +135,7 @@ fn release_not_kept(number: u64, oldest: u64, newest: u64) -> Fault {
     } else {
         format!("the dataset keeps only {oldest} to {newest}")
     };
-    let detail = format!("cannot find release {number}: {why}; hint: choose another one");
+    let detail = message!("cannot find release {number}: {why}; hint: choose another one");
     Fault::new(FaultKind::Missing, detail)
 }
 
@@ -149,7 +149,7 @@ fn no_release_that_old(oldest: &Release, time: Timestamp) -> Fault {
             oldest.number
         ),
     };
-    let detail = format!(
+    let detail = message!(
         "cannot find the release of {}: {cause}; hint: choose a later time",
         time.to_rfc3339()
     );

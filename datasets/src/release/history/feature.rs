@@ -183,7 +183,7 @@ impl VersionReader<'_> {
 
         let row = self.find_in_base_parts(table, Some(&indexed))?;
         row.map(Some).ok_or_else(|| {
-            let detail = format!(
+            let detail = message!(
                 "cannot read the feature {:?}: the index of release {} has it, but no part does; hint: let the publisher push all features again",
                 self.id, table.base.number
             );

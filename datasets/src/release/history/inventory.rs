@@ -200,7 +200,8 @@ impl InventoryWalk<'_> {
         let key = self.files.0.by_digest(digest, "json")?;
         let damage = match self.visit_json(&key, digest)? {
             Some(text) => {
-                let parts = serde_json::from_slice(&text).map_err(|why| damaged(&key, &why))?;
+                let parts =
+                    serde_json::from_slice(&text).map_err(|why| damaged(&key, &why.to_string()))?;
                 self.visit_parts(parts, table)?
             }
             None => ListDamage {

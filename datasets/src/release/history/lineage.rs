@@ -69,7 +69,7 @@ impl ReleaseFiles {
         }
 
         let digest = Digest::of(&text).to_string();
-        match Release::decode(&text, digest, |why| damaged(&key, why)) {
+        match Release::decode(&text, digest, |why| damaged(&key, &why.to_string())) {
             Err(fault) if fault.kind == FaultKind::Corrupt => Ok(None),
             release => Ok(Some((release?, text))),
         }
@@ -169,7 +169,7 @@ impl ReleaseFiles {
                 }
             };
 
-            let release = Release::decode(&text, digest, |why| damaged(&key, why))?;
+            let release = Release::decode(&text, digest, |why| damaged(&key, &why.to_string()))?;
             for (key, probed) in [(key, by_digest), (numbered_key, by_number)] {
                 if let Err(flaw) = probed {
                     lineage.mends.push(ManifestRepair {

@@ -46,7 +46,9 @@ fn rows_between(
         .collect();
     // Another order would hide rows from the search.
     if keys.is_empty() || !keys.is_sorted() {
-        let detail = "cannot read the partition: a part is not sorted by place; hint: let the publisher push all features again";
+        let detail = message!(
+            "cannot read the partition: a part is not sorted by place; hint: let the publisher push all features again"
+        );
         return Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend));
     }
 
@@ -163,7 +165,9 @@ impl TableScan<'_> {
                 let (rows, ends) = download?;
                 // The plan has read this part's id by a range request, which no digest verifies.
                 if request.is_assigned && !bounds.contains(ends[0].borrowed()) {
-                    let detail = "cannot read the partition: its plan was made from a damaged download; hint: make new partitions";
+                    let detail = message!(
+                        "cannot read the partition: its plan was made from a damaged download; hint: make new partitions"
+                    );
                     return Err(Fault::new(FaultKind::Corrupt, detail));
                 }
                 if let Some(index) = request.position {

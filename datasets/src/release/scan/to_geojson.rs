@@ -6,7 +6,7 @@
 use std::{ops::Range, sync::Arc};
 
 use geoclaim_common::{
-    Body, Envelope, Fault, Spool,
+    Body, Envelope, Fault, Message, Spool,
     store::Store,
     values::{Cell, JsonWriter, Spelling, members},
 };
@@ -69,12 +69,12 @@ pub(crate) fn feature_of(rows: &Rows, row: usize, geometry: &[u8], spelling: Spe
 }
 
 /// Returns the geometry in a row as GeoJSON. `edges` are those of its table.
-pub(crate) fn geometry_of(rows: &Rows, row: usize, edges: Option<&str>) -> Result<String, String> {
+pub(crate) fn geometry_of(rows: &Rows, row: usize, edges: Option<&str>) -> Result<String, Message> {
     rows.geometry(row)
         .map_or(Ok("null".to_owned()), |wkb| geojson_of(wkb, edges))
 }
 
-fn geojson_of(wkb: &[u8], edges: Option<&str>) -> Result<String, String> {
+fn geojson_of(wkb: &[u8], edges: Option<&str>) -> Result<String, Message> {
     Ok(to_geojson(&straight(wkb, edges, ArcEdges::FromStart)?)?.geojson)
 }
 
@@ -93,7 +93,7 @@ impl EnvelopeMaker {
         }
 
         let to_fault = |why| {
-            Fault::malformed(format!(
+            Fault::malformed(message!(
                 "cannot make the envelope of the feature {id:?}: {why}"
             ))
         };
@@ -107,7 +107,7 @@ impl EnvelopeMaker {
                 } else {
                     // Any other body is a GeoJSON feature, of which the geometry is needed.
                     let range = member(&body, 0..body.len(), "geometry")
-                        .ok_or_else(|| to_fault("its body has no geometry".to_owned()))?;
+                        .ok_or_else(|| to_fault("its body has no geometry".into()))?;
                     body.slice(range)
                 }
             }

@@ -231,7 +231,7 @@ impl Comparer<'_> {
         self.add_until(None)?;
         self.flush()?;
         if let Some((count, id)) = self.repeated {
-            let detail = format!(
+            let detail = message!(
                 "cannot push the input: {count} of its features have the id of another one, such as {id:?}; hint: give each feature its own id"
             );
             return Err(Fault::malformed(detail).about(Setting::IdRule));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::values::Column;
+use geoclaim_common::{Message, values::Column};
 use geoclaim_geometry::extent::MeasureOptions;
 use geoclaim_producer::{PublishSettings, publish::table::unfit_problem};
 use geoclaim_table::Rows;
@@ -30,7 +30,7 @@ impl RowRole {
 /// A row that a table cannot hold.
 pub(crate) struct UnfitRow {
     pub(crate) row: usize,
-    pub(crate) why: String,
+    pub(crate) why: Message,
 }
 
 /// Gives rows the column types and the bounding boxes that they have in a table.
@@ -72,8 +72,8 @@ impl RowFitter {
             })
     }
 
-    pub(crate) fn box_of(&self, wkb: &[u8]) -> Result<Option<[f32; 4]>, String> {
-        box_of(wkb, &self.table, &self.options)
+    pub(crate) fn box_of(&self, wkb: &[u8]) -> Result<Option<[f32; 4]>, Message> {
+        box_of(wkb, &self.table, &self.options).map_err(Message::from)
     }
 
     /// Returns rows with their columns and boxes. One with a claim keeps its box.

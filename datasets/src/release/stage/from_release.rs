@@ -174,7 +174,7 @@ impl ReleaseFiles {
         }
         let scanned = scan_feature(&body, Default::default(), table.schema.system.body_crs());
         scanned.ok().and_then(|(_, wkb)| wkb).ok_or_else(|| {
-            let detail = format!(
+            let detail = message!(
                 "cannot read the feature {id:?}: its body has no geometry; hint: choose another release"
             );
             Fault::new(FaultKind::Corrupt, detail)

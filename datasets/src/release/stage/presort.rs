@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, Spool};
+use geoclaim_common::{Fault, Spool, ToMessage};
 use geoclaim_producer::{Problem, publish::table::SourceFacts};
 use geoclaim_table::{BatchCursor, RowSort, Rows, SortedBatches, by_id};
 
@@ -102,7 +102,7 @@ impl Presort {
 
 impl PresortedRows {
     /// Returns the problem of the row with an id, with its position in its source.
-    pub(crate) fn problem(&self, id: &str, why: &str) -> Result<Problem, Fault> {
+    pub(crate) fn problem(&self, id: &str, why: impl ToMessage) -> Result<Problem, Fault> {
         let mut heads = BatchCursor::new(self.index.all())?;
         heads.seek(id)?;
         let number = heads.place().map_or(0, |(rows, row)| number_of(rows, row));

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::{Fault, FaultKind, Spool};
+use geoclaim_common::{Fault, FaultKind, Spool, ToMessage};
 use geoclaim_producer::{Problem, PublishSettings, publish::table::SourceFacts};
 use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{
@@ -43,7 +43,7 @@ impl From<Fault> for RowProblem {
 impl From<RowProblem> for Fault {
     fn from(problem: RowProblem) -> Self {
         match problem {
-            RowProblem::Row(problem) => Self::malformed(format!(
+            RowProblem::Row(problem) => Self::malformed(message!(
                 "cannot push the input: a feature is faulty: {problem}"
             )),
             RowProblem::Other(fault) => fault,
@@ -240,7 +240,7 @@ impl Staging {
 
 impl StagedBatch {
     /// Returns the problem of its row with an index and an id.
-    pub(crate) fn problem(&self, row: usize, id: &str, why: &str) -> Box<Problem> {
+    pub(crate) fn problem(&self, row: usize, id: &str, why: impl ToMessage) -> Box<Problem> {
         let indices = self.indices.as_ref();
         let index = indices.map_or(row as u64, |indices| indices[row].into());
         Box::new(self.source.problem_of_row(self.first + index, id, why))

@@ -41,7 +41,7 @@ struct UnchangedReader<'a> {
 fn fit_as_unchanged(rows: &Rows, fitter: &RowFitter) -> Result<Rows, Fault> {
     let fitted = fitter.fitted(rows).map_err(|UnfitRow { row, why }| {
         let id = rows.id(row);
-        Fault::malformed(format!(
+        Fault::malformed(message!(
             "cannot push the input: a feature is faulty: id {id:.80}: {why}"
         ))
     })?;
@@ -141,7 +141,9 @@ pub(crate) fn each_left_out(
     if reader.count == count {
         return Ok(());
     }
-    let detail = "cannot read the release before: its parts differ from its index; hint: push all features again";
+    let detail = message!(
+        "cannot read the release before: its parts differ from its index; hint: push all features again"
+    );
     Err(Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend))
 }
 

@@ -54,7 +54,7 @@ impl BatchReceiver for UntouchedGeometries<'_> {
 /// Refuses an upsert whose id has another change, because nothing says which one is the last.
 fn check_ids(upserts: &SortedBatches, deleted: &SortedBatches) -> Result<(), Fault> {
     let refusal = |id: &str, location: &str| {
-        Err(Fault::malformed(format!(
+        Err(Fault::malformed(message!(
             "cannot push the changes: the id {id:?} is {location}; hint: keep only the last change of each id"
         )))
     };

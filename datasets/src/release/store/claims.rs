@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{
-    Body, ClaimCheck, Digest, Envelope, Fault, FaultKind, Setting, Spool,
+    Body, ClaimCheck, Digest, Envelope, Fault, FaultKind, Message, Setting, Spool,
     envelope::Content,
     fetch::{BodyDestination, fetch},
     retention::bar_sweeps_without_releases,
@@ -73,16 +73,16 @@ fn exact_feature(geometry: &[u8], table: &ReleasedTable) -> Option<bytes::Bytes>
 
 impl GeometryClaim {
     pub(crate) fn parse(text: &str) -> Result<Self, Fault> {
-        let damaged = |why: &str| {
-            let detail = format!(
+        let damaged = |why: Message| {
+            let detail = message!(
                 "cannot read the reference to a large geometry: {why}; hint: let the publisher push all features again"
             );
             Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
         };
-        let envelope = Envelope::decode(text.as_bytes()).map_err(|fault| damaged(&fault.detail))?;
+        let envelope = Envelope::decode(text.as_bytes()).map_err(|fault| damaged(fault.message))?;
         match envelope.content {
             Content::Claim(check) => Ok(Self { envelope, check }),
-            _ => Err(damaged("it has no claim check")),
+            _ => Err(damaged(message!("it has no claim check"))),
         }
     }
 
@@ -124,14 +124,14 @@ impl GeometryClaim {
         settings: &PublishSettings,
     ) -> Result<(Body, String), Fault> {
         let to_fault =
-            |why: String| Fault::malformed(format!("cannot store the feature {id:?}: {why}"));
+            |why: Message| Fault::malformed(message!("cannot store the feature {id:?}: {why}"));
         let text = exact_feature(wkb, table);
         let (length, format) = match &text {
             Some(text) => (text.len(), "GeoJSON"),
             None => (wkb.len(), "WKB"),
         };
         if length as u64 > settings.body_bytes {
-            let why = format!(
+            let why = message!(
                 "its geometry has {length} bytes as {format}; hint: raise the maximum size of a body"
             );
             return Err(to_fault(why).about(Setting::BodyBytes));
@@ -157,7 +157,7 @@ impl GeometryClaim {
         text: bytes::Bytes,
         table: &ReleasedTable,
         settings: &PublishSettings,
-    ) -> Result<(Envelope, Body), String> {
+    ) -> Result<(Envelope, Body), Message> {
         let mut stored = settings.clone();
         // With the limit 0, no body is inline, so the envelope gets a claim check.
         stored.inline_limit_bytes = 0;
@@ -171,11 +171,11 @@ impl GeometryClaim {
         wkb: &[u8],
         table: &ReleasedTable,
         settings: &PublishSettings,
-    ) -> Result<(Envelope, Body), String> {
+    ) -> Result<(Envelope, Body), Message> {
         let level = settings.zstd_level.unwrap_or(GEOMETRY_LEVEL);
         let body = Body::new(bytes::Bytes::copy_from_slice(wkb))
             .compressed(level, &settings.spool)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| message!("{error}"))?;
         // A deletion serves as an envelope without content, which is then filled in.
         let mut envelope = Envelope::deleted("0", "0");
         envelope.content = Content::Claim(body.claim());
@@ -189,7 +189,7 @@ impl GeometryClaim {
 
 /// Returns the error for a feature of a release whose body is no valid GeoJSON.
 pub(crate) fn damaged_feature(id: &str, why: &str) -> Fault {
-    let detail = format!(
+    let detail = message!(
         "cannot read the feature {id:?}: {why}; hint: let the publisher push all features again"
     );
     Fault::new(FaultKind::Corrupt, detail).about(Setting::Resend)
@@ -218,7 +218,7 @@ fn body_fault(fault: Fault) -> Fault {
         _ => fault,
     };
     let detail =
-        format!("{cause}; hint: restore the file, or let the publisher push all features again");
+        message!("{cause}; hint: restore the file, or let the publisher push all features again");
     Fault::new(FaultKind::Corrupt, detail)
         .caused_by(&cause)
         .about(Setting::Resend)

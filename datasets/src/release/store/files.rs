@@ -54,7 +54,7 @@ pub(crate) fn check_folder(directory: &std::path::Path, name: &str) -> Result<()
         return Ok(());
     };
     let detail =
-        format!("cannot use {name:?} as the name of a dataset: {cause}; hint: choose another one");
+        message!("cannot use {name:?} as the name of a dataset: {cause}; hint: choose another one");
     Err(Fault::configuration(detail).about(Setting::Topic))
 }
 
@@ -62,12 +62,12 @@ pub(crate) fn check_folder(directory: &std::path::Path, name: &str) -> Result<()
 pub fn no_dataset(url: &str, name: Option<&str>) -> Fault {
     let url = store::without_token(url);
     let Some(name) = name else {
-        let detail = format!(
+        let detail = message!(
             "cannot choose a dataset in {url}: a web server lists only those with pages, and this one lists none; hint: check the URL, or name one"
         );
         return Fault::new(FaultKind::Missing, detail).about(Setting::Topic);
     };
-    let detail = format!(
+    let detail = message!(
         "cannot find the dataset {name} in {url}: it has no file {RELEASES}/{name}/latest.json; hint: check the name, and that the store is the folder above {RELEASES}/; hint: if it is a stream, give its brokers to status or consume, or push it"
     );
     Fault::new(FaultKind::Missing, detail)
@@ -158,7 +158,7 @@ impl ReleaseFiles {
                 Err(damaged(&key, &"it is too long"))
             }
             text => text?
-                .map(|text| manifest::decode(&text, |why| damaged(&key, why)))
+                .map(|text| manifest::decode(&text, |why| damaged(&key, &why.to_string())))
                 .transpose(),
         }
     }
@@ -186,7 +186,10 @@ impl ReleaseFiles {
         let (key, Some(text)) = self.verified(digest).await? else {
             return Ok(None);
         };
-        Release::decode(&text, digest.to_owned(), |why| damaged(&key, why)).map(Some)
+        Release::decode(&text, digest.to_owned(), |why| {
+            damaged(&key, &why.to_string())
+        })
+        .map(Some)
     }
 
     /// Returns a release unless its manifest is gone, for a reader that has got the pointer. Without the
@@ -269,7 +272,9 @@ impl ReleaseFiles {
             if is_reserved? {
                 return Ok(None);
             }
-            let detail = "cannot write release 1: a sweep has just removed the empty dataset; hint: push again";
+            let detail = message!(
+                "cannot write release 1: a sweep has just removed the empty dataset; hint: push again"
+            );
             return Err(Fault::new(FaultKind::Fenced, detail));
         };
 
@@ -329,7 +334,7 @@ impl ReleaseFiles {
     }
 
     fn lost_commit(&self, number: u64) -> Fault {
-        let detail = format!(
+        let detail = message!(
             "cannot read release {number}: neither {} nor a file that {} names has its manifest; hint: restore them, or move both out of the store and repair the dataset with verify, which goes back to the release before and to what that has withheld",
             self.0.key(number),
             self.pointer_key()
@@ -342,7 +347,7 @@ impl ReleaseFiles {
         let key = self.0.key(release.number);
         let text = release.encode();
         if !self.0.create(&key, text.clone().into()).await? {
-            let detail = format!(
+            let detail = message!(
                 "cannot write release {}: another push was faster; hint: push again",
                 release.number
             );

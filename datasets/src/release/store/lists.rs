@@ -45,7 +45,7 @@ impl ReleaseFiles {
         let key = self.0.by_digest(list, "json")?;
         let text = self.text(list).await?;
         let parts: Vec<PartFile> =
-            serde_json::from_slice(&text).map_err(|why| damaged(&key, &why))?;
+            serde_json::from_slice(&text).map_err(|why| damaged(&key, &why.to_string()))?;
         Ok(parts
             .into_iter()
             .map(|part| PartFile {
@@ -65,7 +65,7 @@ impl ReleaseFiles {
         };
         let key = self.0.by_digest(digest, "json")?;
         let text = self.text(digest).await?;
-        serde_json::from_slice(&text).map_err(|why| damaged(&key, &why))
+        serde_json::from_slice(&text).map_err(|why| damaged(&key, &why.to_string()))
     }
 
     /// Adds a list or descriptions to the uploads. Returns the digest.

@@ -1,10 +1,10 @@
 //! What a missing file means to a reader, whose source can be a mirror that has got the pointer first.
 
-use geoclaim_common::{Fault, FaultKind, message::blank_quoted};
+use geoclaim_common::{Fault, FaultKind};
 
 /// Returns the fault for a feature whose body the store lacks.
 pub(crate) fn missing_body(cause: &Fault) -> Fault {
-    Fault::new(cause.kind, format!("cannot find the body: {cause}")).of_missing_file()
+    Fault::new(cause.kind, message!("cannot find the body: {cause}")).of_missing_file()
 }
 
 /// Makes the fault for a missing file of a release a transient one. A reader cannot tell whether the file is lost or on
@@ -15,12 +15,10 @@ pub(crate) fn awaiting_mirror(fault: Fault) -> Fault {
     }
 
     // The new hint comes before all other advice.
-    let end = blank_quoted(&fault.detail).find("; ");
-    let (cause, advice) = fault.detail.split_at(end.unwrap_or(fault.detail.len()));
-    Fault::unavailable(format!(
-        "{cause}; hint: if the source is a mirror that is being updated, try again later{advice}"
-    ))
-    .caused_by(&fault)
+    let waiting =
+        message!("; hint: if the source is a mirror that is being updated, try again later");
+    let hints = [waiting.hints(), fault.message.hints()].concat();
+    Fault::unavailable(fault.message.clone().with_hints(hints)).caused_by(&fault)
 }
 
 #[cfg(test)]
@@ -36,7 +34,7 @@ mod tests {
         let damage = Fault::new(FaultKind::Corrupt, "its digest differs");
         let missing = missing_body(&Fault::new(FaultKind::Missing, "no such key"));
 
-        for id in [&*missing.detail, " releases/a: it is missing;"] {
+        for id in [&*missing.to_string(), " releases/a: it is missing;"] {
             assert_eq!(kind(id, &damage), FaultKind::Corrupt);
             assert_eq!(kind(id, &missing), FaultKind::Unavailable);
         }

@@ -61,7 +61,7 @@ impl ReleaseFiles {
     }
 
     fn damaged_settings(&self) -> Fault {
-        let detail = format!(
+        let detail = message!(
             "cannot read {}: it is damaged; hint: delete the file, and push again with the retention, pages and downloads that the dataset shall have",
             self.settings_key()
         );

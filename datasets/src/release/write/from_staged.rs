@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Message};
 use geoclaim_geometry::wkb;
 use geoclaim_producer::PublishSettings;
 use geoclaim_shard::plumbing::{OrderedWork, UploadQueue, Worker};
@@ -175,13 +175,13 @@ impl Rewrite {
             .map(|number| (number - start) as u32)
             .collect();
         let rows = self.table.read_without_spilled(batch)?.take(&indices)?;
-        let problem = |row: usize, why: &str| {
+        let problem = |row: usize, why: Message| {
             RowProblem::Row(batch.problem(indices[row] as usize, rows.id(row), why))
         };
         let typed = self
             .fitter
             .typed(&rows)
-            .map_err(|unfit| problem(unfit.row, &unfit.why))?;
+            .map_err(|unfit| problem(unfit.row, unfit.why))?;
 
         // Only a row with an earlier claim can lose its geometry. Otherwise, the geometries need no copy.
         let has_claims = earlier_rows.iter().any(|earlier| earlier.claim.is_some());
@@ -212,7 +212,7 @@ impl Rewrite {
                     head.flags |= RowHead::SAME_GEOMETRY;
                 }
             } else if let (Some(wkb), None) = (&wkb, head.bbox) {
-                head.bbox = self.fitter.box_of(wkb).map_err(|why| problem(row, &why))?;
+                head.bbox = self.fitter.box_of(wkb).map_err(|why| problem(row, why))?;
             }
 
             if is_changed

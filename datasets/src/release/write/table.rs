@@ -310,7 +310,7 @@ impl PartList {
             if weights[row] > part::MOST_BYTES / 2 {
                 let id = rows.id(row);
                 let most = part::MOST_BYTES / 2;
-                let detail = format!(
+                let detail = message!(
                     "cannot push the feature {id:?}: its values have more than {most} bytes; hint: leave out its longest column"
                 );
                 return Err(Fault::malformed(detail).about(Setting::DropColumns));
@@ -380,7 +380,7 @@ fn store_index(
 /// index.
 fn encode_part(rows: &Rows, schema: Option<&TableShape>) -> Result<EncodedPart, Fault> {
     let file = part::encode(rows, schema)
-        .map_err(|error| Fault::unavailable(format!("cannot write a part: {error}")))?;
+        .map_err(|error| Fault::unavailable(message!("cannot write a part: {error}")))?;
     let mut about = match schema {
         None => PartFile::of_index(rows.id(0)),
         Some(_) => PartFile {

@@ -6,7 +6,7 @@ use ::metrics::counter;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use geoclaim_common::{
-    Body, Fault, Setting,
+    Body, Fault, Message, Setting,
     clock::Stopwatch,
     stream::{
         EnvelopeSource, IncomingRecord, OutgoingRecord, PartitionProgress, PolledSource,
@@ -15,7 +15,6 @@ use geoclaim_common::{
     task::blocking,
     telemetry::metrics,
 };
-use geoclaim_sources::read::with_conversion;
 use tokio::sync::oneshot;
 
 use super::{TopicRun, earlier::EarlierRecords};
@@ -32,9 +31,6 @@ const BYTES: usize = 16 << 20;
 
 /// Maximum time to wait for more records after the first one.
 const LINGER: Duration = Duration::from_millis(50);
-
-/// Advice for a CRS that cannot be transformed, in place of that for a file.
-const TRANSFORM: &str = "; hint: transform the features to WGS 84 in their producer";
 
 /// Reads the next batch. Returns `None` at the end of the source.
 ///
@@ -214,10 +210,9 @@ impl TopicRun {
         }
         counter!(metrics::SKIPPED).increment(problems.len() as u64);
 
-        for mut problem in problems {
+        for problem in problems {
             add(&counters.rejected, 1);
-            // The usual hint is about converting a file, which does not apply to a topic.
-            problem.problem = problem.problem.replace(&with_conversion(""), TRANSFORM);
+
             if problem.kind == ProblemKind::NoId {
                 add(&counters.without_id, 1);
             }
@@ -228,15 +223,10 @@ impl TopicRun {
 
 /// Adds a hint on how to read a skipped record again. Its offset is committed, so it is not enough
 /// to repeat the command with other options.
-fn with_reread_hint(problem: &str) -> String {
-    let (sentence, mut settings) = Setting::split(problem);
-    settings.push(Setting::SourceGroup);
-    let text = format!(
-        "{sentence}; hint: this group does not read skipped records again, so repeat with a new group, or with a new target if later changes of their features are published"
-    );
-    settings
-        .into_iter()
-        .fold(text, |text, setting| setting.after(text))
+fn with_reread_hint(problem: &Message) -> Message {
+    Setting::SourceGroup.after(message!(
+        "{problem}; hint: this group does not read skipped records again, so repeat with a new group, or with a new target if later changes of their features are published"
+    ))
 }
 
 /// Returns how far a batch has read each partition.

@@ -13,7 +13,7 @@ use std::{
 };
 
 use geoclaim_common::{
-    Digest, Fault, Setting,
+    Digest, Fault, Message, Setting,
     kafka::{KafkaTopic, read_ranges, topic_extent},
     stream::{Assignment, IncomingRecord},
     task::blocking,
@@ -35,12 +35,16 @@ const LOOK_BACK: usize = 1_000;
 const MAX_COLUMNS: usize = 10_000;
 
 /// Problem of a row whose geometry column is absent.
-const NO_COLUMN: &str = "cannot publish the row: the event lacks the geometry column of its table; \
+fn no_column() -> Message {
+    message!(
+        "cannot publish the row: the event lacks the geometry column of its table; \
     hint: if that column is generated, make it an ordinary one, and update the row again; \
-    hint: if the event has the right column, read it again as another group, and name the column";
+    hint: if the event has the right column, read it again as another group, and name the column"
+    )
+}
 
 /// Change or problem of a record; `None` if its content alone decides.
-pub(super) type RecordMeaning = Option<Result<ForeignChange, String>>;
+pub(super) type RecordMeaning = Option<Result<ForeignChange, Message>>;
 
 /// What the records of a partition have shown.
 #[derive(Default)]
@@ -231,12 +235,12 @@ impl EarlierRecords {
                 .iter()
                 .find(|name| earlier_rows.is_geometry(row, name))
             {
-                return Ok(Some(Err(lacking_column(name))));
+                return Ok(Some(Err(lacking_column(name).into())));
             }
             // The conversion checks a named column.
             let is_absent =
                 input.geometry_columns.is_empty() && earlier_rows.lacks_geometry(&record, row);
-            return Ok(is_absent.then(|| Err(Setting::GeometryColumns.after(NO_COLUMN))));
+            return Ok(is_absent.then(|| Err(Setting::GeometryColumns.after(no_column()))));
         }
 
         if !is_tombstone {

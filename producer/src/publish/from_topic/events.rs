@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use geoclaim_common::{
-    Body, Digest, Envelope, Fault, FaultKind, Setting, Timestamp,
+    Body, Digest, Envelope, Fault, FaultKind, Message, Setting, Timestamp, ToMessage,
     budget::Budget,
     envelope::{Content, EnvelopeForm, check_id},
     limits::{self, FEATURE_ID_BYTES},
@@ -51,7 +51,7 @@ pub(super) struct RecordEvents {
 /// Reason why a record gives no events.
 enum ConversionError {
     /// The record is reported and skipped.
-    Invalid(String),
+    Invalid(Message),
     /// Later records would fail too, so the batch ends.
     Failed(Fault),
 }
@@ -121,7 +121,7 @@ impl TopicRun {
 
     /// Fails if the id of a change comes from a withheld column of its record's key. A deletion has
     /// no properties that would show that.
-    fn check_key(&self, record: &ForeignRecord<'_>, change: &ForeignChange) -> Result<(), String> {
+    fn check_key(&self, record: &ForeignRecord<'_>, change: &ForeignChange) -> Result<(), Message> {
         let id = match change {
             ForeignChange::Deleted(id) => Some(id),
             ForeignChange::Feature(feature) => feature.id.as_ref(),
@@ -152,7 +152,7 @@ impl TopicRun {
                 Some(id) => ForeignChange::Deleted(id),
                 None => {
                     return Err(ConversionError::Invalid(
-                        "the deleted feature has no id".to_owned(),
+                        "the deleted feature has no id".into(),
                     ));
                 }
             },
@@ -188,9 +188,9 @@ impl TopicRun {
             && let Err(cause) = reproject::named(&epsg.to_string())
         {
             events.is_beyond_repair = true;
-            return Err(ConversionError::Invalid(
-                cause + "; hint: transform the column in the database, with ST_Transform",
-            ));
+            return Err(ConversionError::Invalid(message!(
+                "{cause}; hint: transform the column in the database, with ST_Transform"
+            )));
         }
 
         self.note_ignored_settings(&event, &feature);
@@ -212,7 +212,7 @@ impl TopicRun {
         let allowed = &self.input.allowed_urls;
         if !allowed.iter().any(|allowed| pointer.is_within(allowed)) {
             return Err(ConversionError::Invalid(Setting::AllowedUrls.after(
-                format!(
+                message!(
                     "the feature is at {}, which is not allowed; hint: allow its folder",
                     pointer.place()
                 ),
@@ -226,7 +226,7 @@ impl TopicRun {
                 FaultKind::Unavailable | FaultKind::Configuration | FaultKind::Fenced => {
                     ConversionError::Failed(fault)
                 }
-                _ => ConversionError::Invalid(fault.detail),
+                _ => ConversionError::Invalid(fault.message),
             })
     }
 
@@ -324,7 +324,7 @@ impl TopicRun {
                     envelope.feature_id.insert_str(0, &events.prefix);
                     let id = &envelope.feature_id;
                     if let Err(fault) = check_id("the id with its prefix", id, FEATURE_ID_BYTES) {
-                        events.problems.push(invalid(source, fault.detail));
+                        events.problems.push(invalid(source, fault.message));
                         continue;
                     }
 
@@ -405,14 +405,18 @@ impl TopicRun {
 
 fn check_feature_id(id: &str) -> Result<(), ConversionError> {
     check_id("the id of the feature", id, FEATURE_ID_BYTES)
-        .map_err(|fault| ConversionError::Invalid(fault.detail))
+        .map_err(|fault| ConversionError::Invalid(fault.message))
 }
 
 /// Describes records that the client cannot read.
-fn unreadable(fault: &Fault) -> String {
-    let detail = &fault.detail;
-    if detail.contains("receive.message.max.bytes") {
-        format!(
+fn unreadable(fault: &Fault) -> Message {
+    let detail = &fault.message;
+    // The Kafka client names the property only in its words.
+    if detail
+        .foreign_words()
+        .any(|words| words.contains("receive.message.max.bytes"))
+    {
+        message!(
             "{detail}; hint: set this Kafka property to three times the size of the largest record, and send the features again"
         )
     } else {
@@ -421,7 +425,7 @@ fn unreadable(fault: &Fault) -> String {
 }
 
 /// Returns the problem of a record.
-fn invalid(source: &str, problem: String) -> Problem {
+fn invalid(source: &str, problem: impl ToMessage) -> Problem {
     Problem::invalid(source, SourceLocation::default(), problem)
 }
 

@@ -85,7 +85,7 @@ impl InputWatch {
     }
 
     fn recreation(&self) -> Fault {
-        Fault::unavailable(format!(
+        Fault::unavailable(message!(
             "cannot read topic {} to its end: it was recreated; hint: run again",
             self.name
         ))

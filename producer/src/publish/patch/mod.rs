@@ -288,7 +288,7 @@ impl Patcher {
             let _reservation = reservation;
             let limit = usize::try_from(limit).unwrap_or(usize::MAX);
             encode::encode(base.bytes(), body.bytes(), limit)
-                .map_err(|error| Fault::unavailable(format!("cannot compress the patch: {error}")))
+                .map_err(|error| Fault::unavailable(message!("cannot compress the patch: {error}")))
         })
         .await?
         .ok_or(NoPatch::TooLarge)?;

@@ -92,7 +92,7 @@ async fn a_sink_refuses_the_settings_of_other_sinks() {
             if own_setting == Some(setting) {
                 assert_eq!(checked, Ok(()), "{setting}");
             } else {
-                let detail = checked.unwrap_err().detail;
+                let detail = checked.unwrap_err().to_string();
                 assert!(
                     detail.starts_with(&format!("cannot use `{setting}`")),
                     "{detail}"

@@ -109,7 +109,7 @@ impl VerifyRowsJob {
         let started = Stopwatch::start();
         let connection = self.job.connection.clone();
         if let Some(template) = connection.template()? {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot compare one table with all topics of {template}; hint: name the topic of that table, and its group GROUP.TABLE"
             )));
         }
@@ -133,7 +133,7 @@ impl VerifyRowsJob {
             passed.extend(committed_offsets(&positions(&connection, group).await?));
             // Each feature would be undecided, so a misspelled group would pass.
             if passed.values().all(|next| *next == 0) && !state.is_empty() {
-                let detail = format!(
+                let detail = message!(
                     "cannot verify the rows: the group {group} has no offsets in the topic {}; hint: check both names, or start the group; the consumer of a template has the groups GROUP.TABLE",
                     connection.topic_name()
                 );
@@ -156,7 +156,7 @@ impl VerifyRowsJob {
                 && let Some(group) = &group
                 && !has_members(&connection, group)?
             {
-                return Err(Fault::new(FaultKind::Missing, format!(
+                return Err(Fault::new(FaultKind::Missing, message!(
                     "cannot verify the rows: the group {group} is stopped, and has passed the last change of no feature; hint: let it catch up"
                 )));
             }
@@ -185,7 +185,7 @@ fn deliver(
     let extra = verified.extra;
     let rows = verified.equal + verified.different + extra;
     if !is_within_limit(limit, extra, rows) {
-        let detail = format!(
+        let detail = message!(
             "cannot repair the table: {extra} of its {rows} rows are extra, and the limit is {limit}; hint: check that the table and its ids are those of this group, or raise the limit"
         );
         return Err(Fault::malformed(detail).about(Setting::MaxDelete));
@@ -232,7 +232,7 @@ fn check_spelling(findings: &RowFindings) -> Result<(), Fault> {
         {
             return Err(Fault::new(
                 FaultKind::Rejected,
-                format!(
+                message!(
                     "cannot repair the table: its extra row {extra:?} can be that of the missing feature {:?}; hint: give the ids as the features spell them, or delete that row yourself",
                     row.id
                 ),

@@ -59,7 +59,7 @@ impl CopiedFeature {
             owners.retain(|owner| owner.topic() == Some(asked_topic));
         }
         let [owner] = &owners[..] else {
-            return Err(Fault::configuration(format!(
+            return Err(Fault::configuration(message!(
                 "cannot choose the copy: the layer has the consumers {names:?}; hint: name one with --consumer"
             )));
         };
@@ -70,7 +70,8 @@ impl CopiedFeature {
         let consumer = owner.key().consumer.clone();
         let sink = read(url, &question.layer, &consumer).await?;
         let (Some(replica), Some(dataset)) = (sink.replica(), owner.key().dataset) else {
-            let detail = "cannot read the copy: it has no status; hint: run its consumer once";
+            let detail =
+                message!("cannot read the copy: it has no status; hint: run its consumer once");
             return Err(Fault::configuration(detail));
         };
 

@@ -11,7 +11,7 @@ mod topic;
 
 use std::{sync::Arc, time::Duration};
 
-use geoclaim_common::{Fault, FaultKind, FeatureFilter};
+use geoclaim_common::{Fault, FaultKind, FeatureFilter, ToMessage};
 use geoclaim_consumer::{areas::AreaSet, ledger::LedgerKey};
 use serde::Serialize;
 
@@ -50,15 +50,15 @@ pub struct FeatureVerdict {
 }
 
 impl FeatureVerdict {
-    fn new(kind: &'static str, message: impl Into<String>) -> Self {
-        let message = message.into();
+    fn new(kind: &'static str, message: impl ToMessage) -> Self {
+        let message = message.to_message().sentence();
         Self { kind, message }
     }
 
     /// Returns the verdict for a last record of which `part` has a fault.
     fn unreadable(part: &str, fault: &Fault) -> Self {
         let cause = fault.one_line();
-        let message = format!(
+        let message = message!(
             "its last record cannot be read: {part}: {cause}; hint: publish the feature again"
         );
         Self::new("unreadable", message)
@@ -73,8 +73,8 @@ impl FeatureVerdict {
     }
 
     /// Returns the verdict for a question that the evidence does not answer.
-    pub fn unknown(why: &str) -> Self {
-        Self::new("unknown", format!("unknown: {why}"))
+    pub fn unknown(why: impl ToMessage) -> Self {
+        Self::new("unknown", message!("unknown: {why}"))
     }
 }
 
@@ -88,14 +88,14 @@ impl FeatureQuestion {
 
             let reading = CopiedFeature::read(&self, sink, connection.clone());
             let Ok(copy) = tokio::time::timeout(SINK_TIMEOUT, reading).await else {
-                let why = "the copy does not answer; hint: look for a lock on its table";
+                let why = message!("the copy does not answer; hint: look for a lock on its table");
                 return Ok(FeatureVerdict::unknown(why));
             };
             let copy = copy?;
             let mut verdict = self
                 .judge(sink, &copy, connection)
                 .await
-                .unwrap_or_else(|fault| FeatureVerdict::unknown(&fault.detail));
+                .unwrap_or_else(|fault| FeatureVerdict::unknown(&fault.message));
             if let Some(event) = &copy.row_event
                 && verdict.kind != "in_copy"
             {
@@ -145,7 +145,7 @@ impl FeatureQuestion {
         } else {
             "to learn whether the consumer selects it, give its --aoi and --where; for a copy, also --sink"
         };
-        let message = format!("in topic {topic}; hint: {hint}");
+        let message = message!("in topic {topic}; hint: {hint}");
         Ok(FeatureVerdict::new("in_topic", message))
     }
 
@@ -169,11 +169,13 @@ impl FeatureQuestion {
             TopicFeature::with_source(&copy.connection, id, areas.clone()).await?;
         let source = routed.as_ref().map_or(&feature, |routed| &routed.source);
         if ![topic, source.connection.topic_name()].contains(&asked_connection.topic_name()) {
-            let why = format!("the layer is a copy of topic {topic}; hint: inspect that topic");
+            let why = message!("the layer is a copy of topic {topic}; hint: inspect that topic");
             return Ok(FeatureVerdict::unknown(&why));
         }
         if copy.stamp.has_state && !feature.state.is_kept() {
-            let why = "cannot find the snapshots of the topic; hint: check the store, and the right to list it";
+            let why = message!(
+                "cannot find the snapshots of the topic; hint: check the store, and the right to list it"
+            );
             return Ok(FeatureVerdict::unknown(why));
         }
 
@@ -214,7 +216,8 @@ impl FeatureQuestion {
         for entry in sink.ledger_entries(&self.layer, &ledger_key).await? {
             let is_last = entry.consumer == copy.consumer && Some(&entry.event_id) == last_event;
             if is_last && entry.outcome == "rejected" {
-                let message = "refused by the sink; hint: the log of the consumer has the reason";
+                let message =
+                    message!("refused by the sink; hint: the log of the consumer has the reason");
                 return Ok(FeatureVerdict::new("rejected", message));
             }
         }
@@ -233,14 +236,16 @@ impl FeatureQuestion {
             return Ok(FeatureVerdict::unknown(why));
         }
         if areas.is_some() || copy.is_held || copy.row_event.is_some() {
-            let why = "no record says why the copy lacks its last change; hint: with --clip, a feature that only touches an area has no row; hint: otherwise run geoclaim verify";
+            let why = message!(
+                "no record says why the copy lacks its last change; hint: with --clip, a feature that only touches an area has no row; hint: otherwise run geoclaim verify"
+            );
             return Ok(FeatureVerdict::unknown(why));
         }
 
         let hint = if self.areas.is_some() {
             "it was filled with other areas or another filter than the given ones"
         } else {
-            "hint: for the cause, give the --aoi and --where of its consumer"
+            "for the cause, give the --aoi and --where of its consumer"
         };
         let facts = format!("the copy has read its last change, and has no row; {hint}");
         if copy.is_current && feature.state.has_basis(&copy.stamp.basis) {

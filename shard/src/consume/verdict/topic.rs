@@ -237,7 +237,7 @@ impl TopicFeature {
 
         let offsets = self.offsets_of(group).await?;
         if offsets.values().all(|next| *next == 0) {
-            return Ok(Some(FeatureVerdict::unknown(&format!(
+            return Ok(Some(FeatureVerdict::unknown(message!(
                 "the group {group} has read nothing of topic {} yet; hint: check its name, and behind a router, name its regional topic",
                 self.connection.topic_name()
             ))));

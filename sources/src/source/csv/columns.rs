@@ -211,11 +211,11 @@ impl TableTypes {
 
         let causes = causes.join(", and ");
         let detail = if is_any_released {
-            Setting::SchemaChange.after(format!(
+            Setting::SchemaChange.after(message!(
                 "{causes}; such a column is JSON; hint: name it as one of text, and allow that change"
             ))
         } else {
-            format!("{causes}; such a column is JSON; hint: name it as one of text")
+            message!("{causes}; such a column is JSON; hint: name it as one of text")
         };
         let detail = Setting::TextColumns.after(detail);
         opening.notes.add(NoteKind::MixedTypes, detail);
@@ -267,27 +267,28 @@ impl CsvColumn {
             CsvType::Number(mark) if self.declared.is_none() && may_have_codes => {
                 if let Some(code) = &file.survey.decimals(self.index, *mark).padded {
                     let detail =
-                        format!("{column} is read as numbers, so {code:?} loses its last zero");
+                        message!("{column} is read as numbers, so {code:?} loses its last zero");
                     opening.notes.add(NoteKind::CodesAsNumbers, detail);
                 }
             }
             CsvType::Ambiguous(example) => {
-                let detail = format!("{column} has values such as {example:?}");
+                let detail = message!("{column} has values such as {example:?}");
                 opening.notes.add(NoteKind::NumbersAsText, detail);
             }
             CsvType::Text if self.declared.is_none() => {
                 if let Some(mark) = file.options.decimal_mark
                     && let Some(example) = file.survey.with_other_mark(self.index, mark)
                 {
-                    let detail = format!(
+                    let detail = message!(
                         "{column} has values such as {example:?}, whose decimal mark is not the one that is given for all files"
                     );
                     opening.notes.add(NoteKind::NumbersAsText, detail);
                 }
             }
             CsvType::NumbersWithMarker(marker) => {
-                let detail =
-                    format!("{column} has numbers, but stays text because of the value {marker:?}");
+                let detail = message!(
+                    "{column} has numbers, but stays text because of the value {marker:?}"
+                );
                 opening.notes.add(NoteKind::MissingValueMarks, detail);
             }
             _ => {}

@@ -38,7 +38,7 @@ pub(super) fn read_prj_file(file: &str, notes: &InputNotes) -> Option<ReferenceS
     if crs.wkt().is_none() && crs.authority().is_none() {
         notes.add(
             NoteKind::UndefinedSystem,
-            format_args!("the .prj file of {file} has no WKT, so it is ignored"),
+            message!("the .prj file of {file} has no WKT, so it is ignored"),
         );
         return None;
     }

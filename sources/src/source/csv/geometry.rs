@@ -1,6 +1,6 @@
 //! Finds the columns with the geometry, and converts their values.
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 use geoclaim_geometry::wkb::{
     ConvertedGeometry, GeometryKind, WkbType, to_geojson_as_gdal, to_straight_geojson,
 };
@@ -146,7 +146,7 @@ impl CandidateHeader<'_> {
 
     /// Finds the geometry by the names and the values of the columns. WKT wins over coordinates,
     /// and those over GeoJSON. Fails if several columns are equally likely.
-    fn guess(&self) -> Result<FoundGeometry, String> {
+    fn guess(&self) -> Result<FoundGeometry, Message> {
         let wkt_columns = self.wkt_columns();
         let axes = self.axis_columns();
         match (&wkt_columns[..], axes.split_first()) {
@@ -154,7 +154,7 @@ impl CandidateHeader<'_> {
             ([], None) => match self.geojson_columns()[..] {
                 [] => Ok(None),
                 [only] => Ok(Some((GeometrySource::Text(only), None))),
-                ref several => Err(self.ambiguity(several)),
+                ref several => Err(self.ambiguity(several).into()),
             },
             ([], Some((best, others))) => self.point(best, others),
             (&[text], best) => {
@@ -167,14 +167,14 @@ impl CandidateHeader<'_> {
                 });
                 Ok(Some((GeometrySource::Text(text), warning)))
             }
-            (several, _) => Err(self.ambiguity(several)),
+            (several, _) => Err(self.ambiguity(several).into()),
         }
     }
 
     /// Returns the point in the `best` columns, if they are one for each axis.
-    fn point(&self, best: &AxisColumns, others: &[AxisColumns]) -> Result<FoundGeometry, String> {
+    fn point(&self, best: &AxisColumns, others: &[AxisColumns]) -> Result<FoundGeometry, Message> {
         let (&[x], &[y]) = (&best[0][..], &best[1][..]) else {
-            return Err(self.ambiguity(&best.concat()));
+            return Err(self.ambiguity(&best.concat()).into());
         };
 
         let others: Vec<_> = others
@@ -194,9 +194,9 @@ impl CandidateHeader<'_> {
         Ok(Some((GeometrySource::Point([x, y]), warning)))
     }
 
-    fn ambiguity(&self, columns: &[usize]) -> String {
+    fn ambiguity(&self, columns: &[usize]) -> Message {
         let several = self.names_of(columns);
-        Setting::GeometryColumns.after(format!(
+        Setting::GeometryColumns.after(message!(
             "several columns can have the geometry: {several:?}; hint: name the right ones"
         ))
     }
@@ -209,7 +209,7 @@ impl GeometrySource {
         header: &[String],
         below: &[&[String]],
         named: &[String],
-    ) -> Result<FoundGeometry, String> {
+    ) -> Result<FoundGeometry, Message> {
         let header = CandidateHeader {
             names: header,
             below,
@@ -222,7 +222,9 @@ impl GeometrySource {
                 .zip(header.column(y))
                 .map(|(x, y)| Self::Point([x, y])),
             _ => {
-                let problem = "a geometry has one column, or two; hint: name that with WKT, or longitude and latitude";
+                let problem = message!(
+                    "a geometry has one column, or two; hint: name that with WKT, or longitude and latitude"
+                );
                 return Err(Setting::GeometryColumns.after(problem));
             }
         };
@@ -284,7 +286,7 @@ impl GeometrySource {
         &self,
         cells: &[&str],
         mark: Option<DecimalMark>,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, Message> {
         if self
             .columns()
             .iter()
@@ -309,14 +311,14 @@ impl GeometrySource {
     }
 
     /// Returns the GeoJSON of such WKB.
-    pub(super) fn geojson(wkb: &[u8]) -> Result<ConvertedGeometry, String> {
+    pub(super) fn geojson(wkb: &[u8]) -> Result<ConvertedGeometry, Message> {
         to_straight_geojson(wkb, None, to_geojson_as_gdal).map_err(with_advice)
     }
 }
 
 /// Returns the WKB in one cell, or of the point in two, as a CSV file with a decimal point has them.
 /// Returns `None` if the cells are empty.
-pub fn wkb_of_cells(cells: &[&str]) -> Result<Option<Vec<u8>>, String> {
+pub fn wkb_of_cells(cells: &[&str]) -> Result<Option<Vec<u8>>, Message> {
     let geometry = match cells {
         [] => GeometrySource::Absent,
         [_] => GeometrySource::Text(0),
@@ -325,8 +327,8 @@ pub fn wkb_of_cells(cells: &[&str]) -> Result<Option<Vec<u8>>, String> {
     geometry.wkb(cells, Some(DecimalMark::Point))
 }
 
-fn with_advice(problem: impl std::fmt::Display) -> String {
-    format!("{problem}; hint: {FOR_THE_OWNER}")
+fn with_advice(problem: impl std::fmt::Display) -> Message {
+    message!("{problem}; hint: {FOR_THE_OWNER}")
 }
 
 /// Returns whether a word is in a list whose words are separated by spaces.
@@ -364,7 +366,7 @@ mod tests {
     fn find(header: &str, row: &str) -> Result<FoundGeometry, String> {
         let [header, row]: [Vec<_>; 2] =
             [header, row].map(|line| line.split(',').map(str::to_owned).collect());
-        GeometrySource::find(&header, &[&row], &[])
+        GeometrySource::find(&header, &[&row], &[]).map_err(|why| why.to_string())
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 
 use super::{
     geometry::GeometrySource,
@@ -70,17 +70,17 @@ impl CsvLayout {
         text: impl Read,
         options: &FileOptions,
         likely_column: &str,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Message> {
         let mut start = Vec::new();
         text.take(SAMPLE_BYTES)
             .read_to_end(&mut start)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| message!("{error}"))?;
         // An error without a length is only a character that the end of the sample cuts off.
         if let Err(error) = str::from_utf8(&start)
             && error.error_len().is_some()
         {
             let line = memchr::memchr_iter(b'\n', &start[..error.valid_up_to()]).count();
-            return Err(not_utf8(line as u64 + 1));
+            return Err(not_utf8(line as u64 + 1).into());
         }
 
         let samples = CsvSample::for_each_separator(&start);
@@ -98,7 +98,7 @@ impl CsvLayout {
         {
             return Ok(layout);
         }
-        Err(missing_geometry_error(&samples, &options.geometry_columns))
+        Err(missing_geometry_error(&samples, &options.geometry_columns).into())
     }
 
     fn width(&self) -> usize {
@@ -132,7 +132,7 @@ impl CsvLayout {
 }
 
 /// Returns the problem of a file that lacks the `named` columns, or else any with a geometry.
-fn missing_geometry_error(samples: &[CsvSample], named: &[String]) -> String {
+fn missing_geometry_error(samples: &[CsvSample], named: &[String]) -> Message {
     let names = samples
         .iter()
         .filter_map(CsvSample::widest_names)
@@ -142,7 +142,7 @@ fn missing_geometry_error(samples: &[CsvSample], named: &[String]) -> String {
         [] => "for longitude and latitude, or with WKT".to_owned(),
         names => format!("{names:?}"),
     };
-    Setting::GeometryColumns.after(format!(
+    Setting::GeometryColumns.after(message!(
         "it is a CSV file or other text without columns {wanted}, but with {:?}; hint: name those of the geometry",
         &names[..names.len().min(LISTED)]
     ))
@@ -315,7 +315,7 @@ impl CsvSample {
     /// Returns the layout whose header is the first row with geometry columns above values that fit
     /// them, or else the first row with such columns at all. `named` are the geometry columns that
     /// the user has named.
-    fn layout(&self, named: &[String]) -> Result<Option<CsvLayout>, String> {
+    fn layout(&self, named: &[String]) -> Result<Option<CsvLayout>, Message> {
         let mut unconfirmed = None;
         for (index, (_, header)) in self.rows.iter().enumerate() {
             let below = self.below(index);
@@ -465,8 +465,8 @@ pub(in crate::source) fn reader<R: Read>(text: R, separator: u8) -> csv::Reader<
         .from_reader(text)
 }
 
-pub(super) fn not_utf8(line: u64) -> String {
-    Setting::InputEncoding.after(format!(
+pub(super) fn not_utf8(line: u64) -> Message {
+    Setting::InputEncoding.after(message!(
         "line {line} is not UTF-8; hint: name its encoding, which is windows-1252 for Excel in western Europe"
     ))
 }

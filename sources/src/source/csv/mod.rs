@@ -192,7 +192,7 @@ fn check_text_columns(file: &SurveyedFile, types: &TableTypes) -> io::Result<()>
         return Ok(());
     };
 
-    let problem = format!(
+    let problem = message!(
         "it has no column {name:?}, but {:?}; hint: correct the name",
         &names[..names.len().min(40)]
     );
@@ -209,7 +209,9 @@ fn check_names(columns: &[CsvColumn], request: &BatchRequest) -> io::Result<()> 
     if wanted.clone().count() > PUSHED_COLUMNS
         || wanted.any(|name| name.len() > NAME_BYTES || name.contains('\0'))
     {
-        let problem = "it has more than 1,000 columns, or one with an overlong name; hint: choose the columns";
+        let problem = message!(
+            "it has more than 1,000 columns, or one with an overlong name; hint: choose the columns"
+        );
         return Err(io::Error::other(Setting::Columns.after(problem)));
     }
     Ok(())
@@ -220,13 +222,13 @@ fn report_layout(file: &SurveyedFile, opening: &Opening) {
     let Opening { name, notes, .. } = opening;
     let layout = &file.layout;
     if let Some(cells) = &layout.doubtful_title {
-        let detail = format!(
+        let detail = message!(
             "a row above the header of {name} is skipped as a title: {cells:?}; if it has data, move it below the header"
         );
         notes.add(NoteKind::SkippedRows, detail);
     }
     if let Some(line) = file.tag_line {
-        let detail = format!("line {line} of {name} has tags instead of values, and is skipped");
+        let detail = message!("line {line} of {name} has tags instead of values, and is skipped");
         notes.add(NoteKind::SkippedRows, detail);
     }
 
@@ -256,5 +258,5 @@ fn choose_crs(
         Some(crs) => opening.system_of(crs),
         None => Ok((opening.rule.declared, None)),
     };
-    chosen.map_err(|cause| io::Error::other(format!("by its .prj file, {cause}")))
+    chosen.map_err(|cause| io::Error::other(message!("by its .prj file, {cause}")))
 }

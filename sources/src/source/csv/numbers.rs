@@ -1,6 +1,6 @@
 //! Reads numbers as people write them.
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 
 use crate::{read::FOR_THE_OWNER, source::DecimalMark};
 
@@ -136,10 +136,10 @@ pub(super) fn is_coordinate(text: &str) -> bool {
 
 /// Parses a coordinate. `mark` decides a text such as `465.123`, which is a different number with
 /// each decimal mark.
-pub(super) fn coordinate(text: &str, mark: Option<DecimalMark>) -> Result<f64, String> {
+pub(super) fn coordinate(text: &str, mark: Option<DecimalMark>) -> Result<f64, Message> {
     let shown = || format!("{text:.40}");
     match (parse_with_each_mark(text), mark) {
-        ([None, None], _) => Err(format!(
+        ([None, None], _) => Err(message!(
             "the coordinate {:?} is no decimal number; hint: {FOR_THE_OWNER}",
             shown()
         )),
@@ -148,7 +148,7 @@ pub(super) fn coordinate(text: &str, mark: Option<DecimalMark>) -> Result<f64, S
         ([Some(point), _], Some(DecimalMark::Point)) => Ok(point),
         ([_, Some(comma)], Some(DecimalMark::Comma)) => Ok(comma),
         (_, None) => {
-            let problem = format!(
+            let problem = message!(
                 "the coordinate {:?} can be read in two ways, and the others have both decimal marks; hint: name the right one",
                 shown()
             );

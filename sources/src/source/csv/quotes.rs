@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use geoclaim_common::limits::CSV_CELLS;
+use geoclaim_common::{Message, limits::CSV_CELLS};
 
 /// Where a byte is in relation to the quotes of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl QuoteCheck {
     }
 
     /// Checks the next bytes of the file, and counts its lines. An empty slice marks its end.
-    pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<(), Message> {
         use QuoteState::{AfterQuote, Quoted, StartOfValue, Unquoted};
         for byte in bytes {
             if self.state != Quoted {
@@ -69,7 +69,7 @@ impl QuoteCheck {
                 // A value of several lines that goes on after its closing quote shows a stray
                 // quote, which has swallowed rows.
                 (AfterQuote, Unquoted) if *byte != b' ' && self.line > self.opening_line => {
-                    return Err(self.problem());
+                    return Err(self.problem().into());
                 }
                 _ => {}
             }
@@ -81,13 +81,13 @@ impl QuoteCheck {
         }
 
         if bytes.is_empty() && self.state == Quoted {
-            return Err(self.problem());
+            return Err(self.problem().into());
         }
         Ok(())
     }
 
     /// Counts the cells of a row by a byte outside quotes, and fails if they are too many.
-    fn count_cells(&mut self, byte: u8) -> Result<(), String> {
+    fn count_cells(&mut self, byte: u8) -> Result<(), Message> {
         if matches!(byte, b'\n' | b'\r') {
             self.cells = 0;
             return Ok(());
@@ -99,16 +99,16 @@ impl QuoteCheck {
         self.cells += usize::from(byte == self.separator);
         if self.cells > CSV_CELLS {
             let line = self.line;
-            return Err(format!(
+            return Err(message!(
                 "line {line} has more than {CSV_CELLS} cells; hint: remove its surplus separators"
             ));
         }
         Ok(())
     }
 
-    fn problem(&self) -> String {
+    fn problem(&self) -> Message {
         let line = self.opening_line;
-        format!(
+        message!(
             "a quote in line {line} is never closed; hint: correct it, and check that the file is whole"
         )
     }

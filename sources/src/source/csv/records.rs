@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 
 use super::{
     CsvLayout,
@@ -46,11 +46,15 @@ impl Read for CheckedText {
         if let Some(last) = buffer[..read].last() {
             self.ends_with_line_break = matches!(last, b'\n' | b'\r');
         }
-        self.remaining_bytes = self.remaining_bytes.checked_sub(read as u64).ok_or_else(|| {
-            let problem =
-                "a row is larger than a body may be; hint: check its quotes, or raise the limit";
-            io::Error::other(Setting::BodyBytes.after(problem))
-        })?;
+        self.remaining_bytes = self
+            .remaining_bytes
+            .checked_sub(read as u64)
+            .ok_or_else(|| {
+                let problem = message!(
+                    "a row is larger than a body may be; hint: check its quotes, or raise the limit"
+                );
+                io::Error::other(Setting::BodyBytes.after(problem))
+            })?;
         Ok(read)
     }
 }
@@ -69,7 +73,7 @@ impl CsvRecords {
     ) -> io::Result<Self> {
         let withholds = opening.choice.is_some();
         if withholds && let Some(line) = layout.unclear_line {
-            return Err(io::Error::other(format!(
+            return Err(io::Error::other(message!(
                 "line {line} has more values than other rows, so a private value could be in a public column; hint: give all rows the same number of values, and put a value with a separator in quotes"
             )));
         }
@@ -118,7 +122,7 @@ impl CsvRecords {
                     .read_byte_record(&mut self.ahead)
                     .map_err(|error| match error.into_kind() {
                         csv::ErrorKind::Io(error) => error,
-                        _ => io::Error::other(crate::read::DAMAGED),
+                        _ => io::Error::other(crate::read::damaged()),
                     })?;
             self.lines[1] = self.reader.get_mut().quotes.starts.pop_front().unwrap_or(0);
 
@@ -140,7 +144,7 @@ impl CsvRecords {
     }
 
     /// Returns the cells of the next row, one for each column, or why it is no row of the table.
-    pub(super) fn next(&mut self) -> io::Result<Option<Result<Vec<&str>, String>>> {
+    pub(super) fn next(&mut self) -> io::Result<Option<Result<Vec<&str>, Message>>> {
         if self.ahead.is_empty() {
             return Ok(None);
         }
@@ -184,7 +188,7 @@ impl CsvRecords {
             cells.resize(column_count, "");
             return Ok(Some(Ok(cells)));
         };
-        Ok(Some(Err(format!(
+        Ok(Some(Err(message!(
             "it has {cell_count} values, and the header {column_count}; hint: {advice}"
         ))))
     }

@@ -2,7 +2,10 @@
 
 use std::io;
 
-use geoclaim_common::values::{BinaryText, Cell, CellType, JsonWriter};
+use geoclaim_common::{
+    Message, ToMessage,
+    values::{BinaryText, Cell, CellType, JsonWriter},
+};
 
 use super::{columns::CsvColumn, geometry::GeometrySource, records::CsvRecords};
 use crate::{
@@ -31,7 +34,7 @@ pub(super) struct CsvRowReading {
 /// Why a row was not written.
 enum CsvRowError {
     /// The row has this problem. The next one can follow.
-    Rejected(String),
+    Rejected(Message),
     Io(io::Error),
 }
 
@@ -55,9 +58,9 @@ impl CsvRowReading {
                     Err(CsvRowError::Io(error)) => return Err(error),
                     Err(CsvRowError::Rejected(problem)) => (self.shown_id(&cells), problem),
                 },
-                Err(problem) => (None, problem),
+                Err(problem) => (None, problem.to_message()),
             };
-            let problem = format!("line {}: {problem}", records.line());
+            let problem = message!("line {}: {problem}", records.line());
             writer.reject(&with_row_id(id, problem))?;
         }
         Ok(())
@@ -106,7 +109,8 @@ impl CsvRowReading {
         let value_problem = writer.builder().and_then(BatchBuilder::take_problem);
         let wkb = self.geometry.wkb(cells, self.mark).map_err(|mut problem| {
             if writer.count == 0 && self.geometry.has_words(cells) {
-                problem += "; hint: remove this row if it has units or descriptions";
+                problem =
+                    message!("{problem}; hint: remove this row if it has units or descriptions");
             }
             CsvRowError::Rejected(problem)
         })?;

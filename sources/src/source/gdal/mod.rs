@@ -12,6 +12,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use geoclaim_common::Message;
 use geoclaim_geometry::system::{NO_CODE, ReferenceSystem};
 use tempfile::TempDir;
 
@@ -48,7 +49,7 @@ pub(super) struct GdalLayer {
 pub(super) type FileState = Vec<(u64, Option<Duration>)>;
 
 /// A run of `ogr2ogr`, and the table if it has made one.
-type CopyRun = (GdalRun, Result<GpkgTable, String>);
+type CopyRun = (GdalRun, Result<GpkgTable, Message>);
 
 /// Layer in a temporary GeoPackage.
 pub(super) struct LayerCopy {
@@ -71,7 +72,7 @@ pub(super) struct GeometryConverter {
 }
 
 /// Returns the layers of a dataset. `format` is its name for messages.
-pub(super) fn layers(dataset: &Path, format: &str) -> Result<Vec<GdalLayer>, String> {
+pub(super) fn layers(dataset: &Path, format: &str) -> Result<Vec<GdalLayer>, Message> {
     let mut command = program::command("ogrinfo");
     command
         .args(["-ro", "-so", "-al", "-nomd", "-noextent"])
@@ -79,7 +80,7 @@ pub(super) fn layers(dataset: &Path, format: &str) -> Result<Vec<GdalLayer>, Str
     // Otherwise, a damaged layer would look like an empty one.
     let run = GdalRun::execute(&mut command)
         .and_then(|run| run.check().map(|()| run))
-        .map_err(|cause| format!("it is a {format}, and {cause}"))?;
+        .map_err(|cause| message!("it is a {format}, and {cause}"))?;
 
     let summaries = LayerSummary::parse_all(&run.output);
     let is_alone = summaries.len() == 1;
@@ -168,7 +169,7 @@ impl GdalLayer {
         mut self,
         options: &FileOptions,
         opening: &Opening,
-    ) -> Result<LayerCopy, String> {
+    ) -> Result<LayerCopy, Message> {
         self.state_before_reading = file_state(&self.dataset);
         let suffix = extension(&self.dataset);
         let mut shapefile = if suffix == "shp" {
@@ -198,7 +199,9 @@ impl GdalLayer {
             .warnings()
             .any(|warning| warning.contains("List type for field"))
         {
-            return Err("it has lists, which this GDAL cannot copy; hint: convert it with ogr2ogr -preserve_fid FILE.geojson FILE".to_owned());
+            return Err(message!(
+                "it has lists, which this GDAL cannot copy; hint: convert it with ogr2ogr -preserve_fid FILE.geojson FILE"
+            ));
         }
         let mut table = table?;
         let rows = table.aggregate_integer("count(*)")?.unsigned_abs();
@@ -207,7 +210,7 @@ impl GdalLayer {
             && let Some(expected) = self.summary.features
             && rows < expected
         {
-            return Err(format!(
+            return Err(message!(
                 "GDAL has converted {rows} of {expected} features; hint: write the file again with ogr2ogr, and check it"
             ));
         }
@@ -274,7 +277,7 @@ impl GdalLayer {
         &self,
         directory: &Path,
         add_options: impl Fn(&mut Command),
-    ) -> Result<CopyRun, String> {
+    ) -> Result<CopyRun, Message> {
         let folder = temporary_folder(directory)?;
         let file = folder.path().join("layer.gpkg");
 
@@ -297,16 +300,16 @@ impl GdalLayer {
         let run = GdalRun::execute(&mut command)?;
         let table = GpkgSnapshot::open_temporary(&file, folder)
             .and_then(|snapshot| GpkgTable::open(snapshot.lend(), "layer"))
-            .and_then(|table| table.ok_or_else(|| "GDAL has written no table".to_owned()));
+            .and_then(|table| table.ok_or_else(|| message!("GDAL has written no table")));
         Ok((run, table))
     }
 }
 
-fn temporary_folder(directory: &Path) -> Result<TempDir, String> {
+fn temporary_folder(directory: &Path) -> Result<TempDir, Message> {
     std::path::absolute(directory)
         .and_then(|parent| TempDir::with_prefix_in("geoclaim-", parent))
         .map_err(|error| {
-            let problem = format!(
+            let problem = message!(
                 "no temporary folder can be made in {}: {error}; hint: name another directory",
                 directory.display()
             );
@@ -341,7 +344,7 @@ fn copy_command() -> Command {
 impl GeometryConverter {
     /// Returns a table with the geometries without curves, and with `to_wgs84` in WGS 84. It lacks those
     /// that GDAL cannot convert.
-    pub(super) fn convert(&self, to_wgs84: bool) -> Result<GpkgTable, String> {
+    pub(super) fn convert(&self, to_wgs84: bool) -> Result<GpkgTable, Message> {
         let skips_failures = false;
         let (mut run, mut table) = self.copy(to_wgs84, skips_failures)?;
         if !run.has_succeeded {
@@ -356,14 +359,16 @@ impl GeometryConverter {
             run.check()?;
         }
         if file_state(&self.layer.dataset) != self.layer.state_before_reading {
-            return Err("it was changed while GDAL read it; hint: publish it again".to_owned());
+            return Err(message!(
+                "it was changed while GDAL read it; hint: publish it again"
+            ));
         }
         table
     }
 
     /// Copies only the geometries, with curves converted to lines. With `skips_failures`, GDAL
     /// leaves out the rows that it cannot convert.
-    fn copy(&self, to_wgs84: bool, skips_failures: bool) -> Result<CopyRun, String> {
+    fn copy(&self, to_wgs84: bool, skips_failures: bool) -> Result<CopyRun, Message> {
         let copied = self.layer.run_ogr2ogr(&self.directory, |command| {
             // An empty `-select` leaves out all attribute columns.
             command.args(["-nlt", "CONVERT_TO_LINEAR", "-select", ""]);
@@ -384,6 +389,6 @@ impl GeometryConverter {
         } else {
             "it has curves"
         };
-        copied.map_err(|cause| format!("{reason}, and {cause}"))
+        copied.map_err(|cause| message!("{reason}, and {cause}"))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use geoclaim_common::{message::escape_marks, platform::GDAL_ADVICE};
+use geoclaim_common::{Message, platform::GDAL_ADVICE};
 
 use super::installation::{self, VARIABLE};
 
@@ -40,9 +40,9 @@ pub(super) fn command(name: &str) -> Command {
 
 impl GdalRun {
     /// Runs a command to its end, and collects its output. Fails only if it cannot be started.
-    pub(super) fn execute(command: &mut Command) -> Result<Self, String> {
+    pub(super) fn execute(command: &mut Command) -> Result<Self, Message> {
         let output = command.output().map_err(|error| {
-            format!(
+            message!(
                 "{} of GDAL cannot be started ({error}); hint: {GDAL_ADVICE}, or name the folder of its programs in {VARIABLE}",
                 command.get_program().display()
             )
@@ -68,13 +68,13 @@ impl GdalRun {
     }
 
     /// Returns the cause if the program has failed.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), Message> {
         let mut cause = self.errors().next();
         if cause.is_none() && !self.has_succeeded {
             cause = self.messages.lines().next();
         }
-        match cause.map(escape_marks) {
-            Some(cause) => Err(format!(
+        match cause {
+            Some(cause) => Err(message!(
                 "GDAL fails: {cause}; hint: check that the file is whole"
             )),
             None => Ok(()),

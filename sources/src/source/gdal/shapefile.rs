@@ -7,6 +7,8 @@ use std::{
     str::Utf8Error,
 };
 
+use geoclaim_common::{Message, ToMessage};
+
 /// Size of the header of the index, and of each of its entries, in bytes.
 const INDEX_HEADER: usize = 100;
 const INDEX_ENTRY: usize = 8;
@@ -21,13 +23,13 @@ pub(in crate::source) struct ShapefileFacts {
     has_shape: Vec<bool>,
     is_utf8: bool,
     /// Why GDAL has lost shapes, if it has.
-    loss: Option<String>,
+    loss: Option<Message>,
 }
 
 impl ShapefileFacts {
     /// Reads the `.shx` index and the header of the `.dbf` file, and checks that they have the same
     /// number of rows. With `as_areas`, the `.dbf` file may be missing.
-    pub(super) fn read(file: &Path, as_areas: bool) -> Result<Self, String> {
+    pub(super) fn read(file: &Path, as_areas: bool) -> Result<Self, Message> {
         let index = read_part(file, "shx");
         let (entries, _) = index
             .get(INDEX_HEADER..)
@@ -42,11 +44,17 @@ impl ShapefileFacts {
         let shapes = has_shape.len() as u64;
         match count_dbf_rows(&part(file, "dbf")) {
             // GDAL would read the geometries alone, and every feature would lose its properties.
-            Err(_) if !as_areas => return Err("its .dbf file is missing or empty; hint: copy that too, or convert the geometries alone with ogr2ogr FILE.gpkg FILE".to_owned()),
+            Err(_) if !as_areas => {
+                return Err(message!(
+                    "its .dbf file is missing or empty; hint: copy that too, or convert the geometries alone with ogr2ogr FILE.gpkg FILE"
+                ));
+            }
             // Without an index, GDAL has been told to make one.
-            Ok(rows) if rows != shapes && !index.is_empty() => return Err(format!(
-                "its parts do not belong together: it has {shapes} shapes, but its .dbf file has {rows} rows; hint: copy all parts again"
-            )),
+            Ok(rows) if rows != shapes && !index.is_empty() => {
+                return Err(message!(
+                    "its parts do not belong together: it has {shapes} shapes, but its .dbf file has {rows} rows; hint: copy all parts again"
+                ));
+            }
             _ => {}
         }
 
@@ -59,12 +67,12 @@ impl ShapefileFacts {
         })
     }
 
-    pub(super) fn record_loss(&mut self, cause: String) {
-        self.loss = Some(cause);
+    pub(super) fn record_loss(&mut self, cause: impl ToMessage) {
+        self.loss = Some(cause.to_message());
     }
 
     /// Returns the problem of a row for which GDAL has no geometry, unless the file has none either.
-    pub(in crate::source) fn loss_of(&self, row: i64) -> Option<String> {
+    pub(in crate::source) fn loss_of(&self, row: i64) -> Option<Message> {
         let loss = self.loss.as_ref()?;
         let has_shape = usize::try_from(row)
             .ok()
@@ -72,19 +80,17 @@ impl ShapefileFacts {
         if has_shape == Some(&false) {
             return None;
         }
-        Some(geoclaim_common::Setting::inert(format!(
-            "its shape cannot be read: {loss}"
-        )))
+        Some(message!("its shape cannot be read: {loss}"))
     }
 
     /// Returns the problem of a text that is not UTF-8.
-    pub(in crate::source) fn problem_of_text(&self, column: &str, error: Utf8Error) -> String {
+    pub(in crate::source) fn problem_of_text(&self, column: &str, error: Utf8Error) -> Message {
         if self.is_utf8 && error.error_len().is_none() {
-            format!(
+            message!(
                 "the text in the column {column:?} is cut inside a letter, because the column is too narrow; hint: shorten the text, or export a GeoPackage"
             )
         } else {
-            format!(
+            message!(
                 "the column {column:?} has invalid UTF-8; hint: if the Shapefile is in Latin-1, set the variable SHAPE_ENCODING=CP1252"
             )
         }

@@ -1,6 +1,6 @@
 //! Reads what explains a table of a GeoPackage.
 
-use geoclaim_common::values::parse_time;
+use geoclaim_common::{Message, values::parse_time};
 use geoclaim_table::description::{
     ColumnDescription, DomainRule, LayerStyle, MetadataDocument, TableDescription, ValueDomain,
     has_stamp_of, without_stamp,
@@ -52,12 +52,12 @@ fn time_of_style(row: &Row<'_>) -> Option<i128> {
 }
 
 impl GpkgTable {
-    pub(in crate::source) fn description(&self) -> Result<TableDescription, String> {
+    pub(in crate::source) fn description(&self) -> Result<TableDescription, Message> {
         self.read_description().map_err(damaged)
     }
 
     /// Returns whether its description names a release of a dataset, as that of a pulled or exported layer does.
-    pub(in crate::source) fn is_copy_of(&self, dataset: &str) -> Result<bool, String> {
+    pub(in crate::source) fn is_copy_of(&self, dataset: &str) -> Result<bool, Message> {
         let texts = self
             .query_optional_table("gpkg_contents", OF_TABLE, &self.name, |row| {
                 text(row, "description")

@@ -1,5 +1,6 @@
 //! Converts the geometries of a layer to GeoJSON, with GDAL where that is needed.
 
+use geoclaim_common::Message;
 use geoclaim_geometry::{
     geojson::{Epsg, Position, Visitor},
     system::{Conversion, ReferenceSystem, WGS_84},
@@ -30,15 +31,15 @@ pub(super) struct LayerGeometries {
 /// Why a row has no geometry.
 pub(super) enum LayerGeometryError {
     /// The row is rejected, and the next one can follow.
-    OfRow(String),
+    OfRow(Message),
     /// The layer cannot be read any further.
-    OfLayer(String),
+    OfLayer(Message),
 }
 
 use LayerGeometryError::{OfLayer, OfRow};
 
 fn invalid(problem: WkbError) -> LayerGeometryError {
-    OfRow(format!("{problem}; hint: {FOR_THE_OWNER}"))
+    OfRow(message!("{problem}; hint: {FOR_THE_OWNER}"))
 }
 
 /// Returns whether a geometry in degrees lies on both sides of the antimeridian, but does not reach it.
@@ -94,7 +95,7 @@ fn crosses_antimeridian(blob: &[u8], crs: &ReferenceSystem) -> bool {
 impl LayerGeometries {
     /// Returns the table with the geometries that GDAL has converted, and the query for one of
     /// them. The first call runs GDAL.
-    pub(super) fn table(&mut self) -> Result<&(GpkgTable, String), String> {
+    pub(super) fn table(&mut self) -> Result<&(GpkgTable, String), Message> {
         let converted = match self.converted.take() {
             Some(converted) => converted,
             None => {
@@ -159,18 +160,17 @@ impl LayerGeometries {
                     ..converted
                 })
             }
-            _ if self.is_transformed => Err(OfRow(
+            _ if self.is_transformed => Err(OfRow(message!(
                 "GDAL cannot transform the geometry to WGS 84; hint: check its coordinates"
-                    .to_owned(),
-            )),
-            _ => Err(OfRow(format!(
+            ))),
+            _ => Err(OfRow(message!(
                 "GDAL cannot read the curve; hint: {FOR_THE_OWNER}"
             ))),
         }
     }
 
     /// Returns what GDAL has made of the geometry of a row; `None` if that is missing or invalid.
-    fn read_gdal_geometry(&mut self, key: i64) -> Result<Option<ConvertedGeometry>, String> {
+    fn read_gdal_geometry(&mut self, key: i64) -> Result<Option<ConvertedGeometry>, Message> {
         let (table, query) = self.table()?;
         let mut query = table.connection.prepare_cached(query).map_err(damaged)?;
         let geometry = query.query_row([key], |row| {

@@ -12,6 +12,7 @@ mod typed;
 
 use std::path::Path;
 
+use geoclaim_common::Message;
 use geoclaim_geometry::wkb::{self, ConvertedGeometry, GpkgBlob, WkbError};
 use geoclaim_table::description::is_table_of_qgis;
 use rusqlite::{Connection, config::DbConfig};
@@ -26,11 +27,15 @@ use super::names::LayerRank;
 use crate::{read::file_start, table::quoted};
 
 /// Problem of a file whose rollback journal must be played back. That would write to the user's source.
-const UNFINISHED: &str = "a program has ended while it changed the file; hint: open the file once for writing, \
-                          for example in QGIS, which undoes that change, and do not delete its -journal file";
+fn unfinished() -> Message {
+    message!(
+        "a program has ended while it changed the file; hint: open the file once for writing, \
+         for example in QGIS, which undoes that change, and do not delete its -journal file"
+    )
+}
 
 /// Opens a file that may come from anyone, and begins the one transaction in which it is read.
-pub(super) fn connect(file: &Path) -> Result<Connection, String> {
+pub(super) fn connect(file: &Path) -> Result<Connection, Message> {
     let connection = geoclaim_common::sqlite::open_unchanged(file).map_err(damaged)?;
     // `BEGIN` alone takes no snapshot. The first read does.
     let begin = "PRAGMA query_only = true; BEGIN; SELECT 1 FROM sqlite_schema LIMIT 1";
@@ -38,14 +43,14 @@ pub(super) fn connect(file: &Path) -> Result<Connection, String> {
         .set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)
         .and_then(|_| connection.execute_batch(begin))
         .map_err(|error| match error.sqlite_extended_error_code() {
-            Some(rusqlite::ffi::SQLITE_READONLY_ROLLBACK) => UNFINISHED.to_owned(),
+            Some(rusqlite::ffi::SQLITE_READONLY_ROLLBACK) => unfinished(),
             _ => damaged(error),
         })?;
     Ok(connection)
 }
 
-pub(super) fn damaged(error: impl std::fmt::Display) -> String {
-    format!(
+pub(super) fn damaged(error: impl std::fmt::Display) -> Message {
+    message!(
         "SQLite fails: {error}; hint: check that the file is whole, and that no program locks it"
     )
 }
@@ -55,7 +60,7 @@ pub(super) fn is_sqlite(file: &Path) -> bool {
 }
 
 /// Returns the names of the layers: first those with geometries and rows. The result is `None` if the file is no GeoPackage.
-pub(super) fn layers(file: &Path) -> Result<Option<Vec<(String, LayerRank)>>, String> {
+pub(super) fn layers(file: &Path) -> Result<Option<Vec<(String, LayerRank)>>, Message> {
     if !is_sqlite(file) {
         return Ok(None);
     }

@@ -2,6 +2,7 @@
 
 use std::{ops::Deref, path::Path, sync::Arc};
 
+use geoclaim_common::Message;
 use parking_lot::{Condvar, Mutex};
 use rusqlite::Connection;
 use tempfile::TempDir;
@@ -25,7 +26,7 @@ pub(in crate::source) struct LentConnection {
 }
 
 impl GpkgSnapshot {
-    pub(in crate::source) fn open(file: &Path) -> Result<Arc<Self>, String> {
+    pub(in crate::source) fn open(file: &Path) -> Result<Arc<Self>, Message> {
         Ok(Self::with(connect(file)?, None))
     }
 
@@ -34,7 +35,7 @@ impl GpkgSnapshot {
     pub(in crate::source) fn open_temporary(
         file: &Path,
         folder: TempDir,
-    ) -> Result<Arc<Self>, String> {
+    ) -> Result<Arc<Self>, Message> {
         let connection = connect(file)?;
         let _ = std::fs::remove_dir_all(folder.path());
         Ok(Self::with(connection, Some(folder)))

@@ -1,6 +1,7 @@
 //! Writes the rows of a layer as features.
 
 use geoclaim_common::{
+    Message,
     schema::{ColumnType, SchemaColumn},
     values::{Cell, CellType},
 };
@@ -95,7 +96,7 @@ impl LayerRows {
     }
 
     /// Lets GDAL transform the geometries to WGS 84.
-    pub(in crate::source) fn transform(&mut self) -> Result<(), String> {
+    pub(in crate::source) fn transform(&mut self) -> Result<(), Message> {
         self.geometries.is_transformed = true;
         self.geometries.table().map(drop)
     }
@@ -317,7 +318,7 @@ impl LayerRowConverter<'_> {
         row: &'r Row<'_>,
         mut id: Cell<'r>,
         writer: &mut FeatureWriter<'_>,
-    ) -> Result<Cell<'r>, String> {
+    ) -> Result<Cell<'r>, Message> {
         let mut first_problem = None;
         for (index, column) in self.table.columns.iter().enumerate() {
             match value_of(row, index, &column.schema, self.shapefile, writer) {
@@ -397,7 +398,7 @@ fn value_of<'r>(
     SchemaColumn { name, kind, .. }: &SchemaColumn,
     shapefile: Option<&ShapefileFacts>,
     writer: &mut FeatureWriter<'_>,
-) -> Result<Cell<'r>, String> {
+) -> Result<Cell<'r>, Message> {
     let value = row.get_ref(FIRST_PROPERTY + index).map_err(damaged)?;
     if *kind == ColumnType::Binary && value != ValueRef::Null {
         writer.note_once(NoteKind::BinaryColumn, |source| {
@@ -417,6 +418,6 @@ fn value_of<'r>(
 
     cell_of(value, *kind).map_err(|error| match shapefile {
         Some(shapefile) => shapefile.problem_of_text(name, error),
-        None => format!("the column {name:?} has invalid UTF-8; hint: {FOR_THE_OWNER}"),
+        None => message!("the column {name:?} has invalid UTF-8; hint: {FOR_THE_OWNER}"),
     })
 }

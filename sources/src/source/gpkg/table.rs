@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use geoclaim_common::schema::{ColumnType, Schema, SchemaColumn};
+use geoclaim_common::{
+    Message,
+    schema::{ColumnType, Schema, SchemaColumn},
+};
 use geoclaim_geometry::{
     system::{NO_CODE, ReferenceSystem, WGS_84},
     wkb::GeometryKind,
@@ -60,7 +63,7 @@ impl GpkgTable {
     pub(in crate::source) fn open(
         connection: LentConnection,
         name: &str,
-    ) -> Result<Option<Self>, String> {
+    ) -> Result<Option<Self>, Message> {
         Self::describe(connection, name).map_err(damaged)
     }
 
@@ -233,19 +236,19 @@ impl GpkgTable {
     }
 
     /// Returns whether a column has a different value in each row.
-    pub(in crate::source) fn is_unique(&self, column: usize) -> Result<bool, String> {
+    pub(in crate::source) fn is_unique(&self, column: usize) -> Result<bool, Message> {
         let column = quoted(&self.columns[column].stored_name);
         Ok(self.aggregate_integer(&format!("count(DISTINCT {column}) = count(*)"))? == 1)
     }
 
     /// Returns whether each row has a value in a column. SQLite allows null in a primary key.
-    pub(in crate::source) fn is_complete(&self, column: usize) -> Result<bool, String> {
+    pub(in crate::source) fn is_complete(&self, column: usize) -> Result<bool, Message> {
         let column = quoted(&self.columns[column].stored_name);
         Ok(self.aggregate_integer(&format!("count({column}) = count(*)"))? == 1)
     }
 
     /// Returns the result of an aggregate over all rows.
-    pub(in crate::source) fn aggregate_integer(&self, aggregate: &str) -> Result<i64, String> {
+    pub(in crate::source) fn aggregate_integer(&self, aggregate: &str) -> Result<i64, Message> {
         let query = format!("SELECT {aggregate} FROM {}", quoted(&self.name));
         self.connection
             .query_row(&query, [], |row| row.get(0))
@@ -256,7 +259,7 @@ impl GpkgTable {
     pub(in crate::source) fn has_key(
         &self,
         is_wanted: impl Fn(i64) -> bool,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Message> {
         let query = format!("SELECT {} FROM {}", self.key, quoted(&self.name));
         let mut query = self.connection.prepare(&query).map_err(damaged)?;
         for key in query.query_map([], |row| row.get(0)).map_err(damaged)? {

@@ -26,7 +26,7 @@ impl GpkgTable {
         let mut query = self.connection.prepare(&query)?;
         let mut rows = query.query([])?;
         let warn = |value: String, result: &str| {
-            let detail = format!(
+            let detail = message!(
                 "column {column:?} of {} has values such as {value:.60}, {result}",
                 opening.name
             );

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 
 use geoclaim_common::{
+    Message,
     schema::{ColumnType, SchemaColumn},
     values::{Cell, CellType, Column, Precision, TimeKind},
 };
@@ -23,7 +24,7 @@ impl GpkgTable {
     pub(in crate::source) fn typed_columns(
         &self,
         opening: &Opening,
-    ) -> Result<(Vec<Column>, Vec<String>), String> {
+    ) -> Result<(Vec<Column>, Vec<String>), Message> {
         let mut columns = Vec::new();
         let mut guessed = Vec::new();
         let mut wider_floats = Vec::new();
@@ -134,7 +135,7 @@ impl GpkgTable {
     /// Returns the type for a column of timestamps. The standard demands UTC, but most programs
     /// also write times without a zone. It is text if only some values have a zone, or if one has
     /// an offset or nanoseconds, which text keeps.
-    fn type_of_times(&self, column: &str) -> Result<CellType, String> {
+    fn type_of_times(&self, column: &str) -> Result<CellType, Message> {
         let column = quoted(column);
         // Counts the values with a time of day, those with a zone, and those that need text: for
         // more than six decimals, or for an offset. The time of day begins at character 12.

@@ -135,9 +135,9 @@ impl OpenTransaction {
             }
             self.end()?;
         }
-        Err(Fault::unavailable(
-            "another session keeps replacing its tables; hint: try again",
-        ))
+        Err(Fault::unavailable(message!(
+            "another session keeps replacing its tables; hint: try again"
+        )))
     }
 
     /// Ends the transaction, and keeps the connection.
@@ -192,7 +192,7 @@ async fn watch<T>(
             silence = Duration::ZERO;
         }
     }
-    Err(Fault::unavailable(format!(
+    Err(Fault::unavailable(message!(
         "the database has sent nothing for {} s; hint: check the server and the network",
         timeout.as_secs()
     )))
@@ -235,5 +235,5 @@ pub(super) const FAILING_ROWS: usize = 100;
 pub(super) const WITHOUT_POLICIES: &str = "SET LOCAL row_security = off";
 
 pub(super) fn io_error(fault: Fault) -> io::Error {
-    io::Error::other(fault.detail)
+    io::Error::other(fault.message)
 }

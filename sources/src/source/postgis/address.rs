@@ -32,7 +32,7 @@ impl TableAddress {
 }
 
 pub(super) fn unreadable(name: &DatabaseName, fault: Fault) -> Fault {
-    let detail = format!("cannot read {}: {}", name.shown, fault.detail);
+    let detail = message!("cannot read {}: {}", name.shown, fault.message);
     Fault::new(fault.kind, detail).caused_by(&fault)
 }
 

@@ -102,7 +102,9 @@ pub(super) async fn read(
         .await
         .map_err(fault_of)?
         .ok_or_else(|| {
-            Fault::unavailable("another session has replaced its table; hint: try again")
+            Fault::unavailable(message!(
+                "another session has replaced its table; hint: try again"
+            ))
         })?;
     let names = [row.get(2), row.get(3)];
     let mut description = TableDescription {

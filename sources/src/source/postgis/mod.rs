@@ -15,7 +15,7 @@ mod schema;
 
 use std::{io, sync::Arc};
 
-use geoclaim_common::{Fault, Setting, postgres::Database};
+use geoclaim_common::{Fault, Message, Setting, postgres::Database};
 use geoclaim_geometry::{
     geojson::BodyCrs,
     system::{NO_CODE, ReferenceSystem},
@@ -43,7 +43,7 @@ pub(super) fn source(name: &DatabaseName, options: &FileOptions) -> Result<Sourc
     let mut table_address = None;
     let query = access.run(async |client| match (&options.sql, layer.as_deref()) {
         (Some(_), Some(_)) => {
-            let problem = "both a table and a query are named; hint: leave out one";
+            let problem = message!("both a table and a query are named; hint: leave out one");
             Err(Fault::configuration(problem).about(Setting::Sql))
         }
         (Some(sql), None) => {
@@ -77,16 +77,16 @@ fn source_of(name: &DatabaseName, access: DatabaseAccess, query: TableQuery) -> 
 }
 
 /// Refuses to leave out rows or columns that are wanted.
-fn check_permissions(query: &TableQuery, opening: &Opening) -> Result<(), String> {
+fn check_permissions(query: &TableQuery, opening: &Opening) -> Result<(), Message> {
     if opening.needs_all_rows
         && let Some(cause) = &query.policy_message
     {
-        return Err(Setting::RowSecurity.after(format!(
+        return Err(Setting::RowSecurity.after(message!(
             "row-level security can hide rows from this role, and all copies would lose them ({cause}); hint: use a role with BYPASSRLS, or accept the visible rows as the whole table"
         )));
     }
     match query.unreadable.iter().find(|name| opening.wants(name)) {
-        Some(name) => Err(Setting::DropColumns.after(Setting::Columns.after(format!(
+        Some(name) => Err(Setting::DropColumns.after(Setting::Columns.after(message!(
             "the role may not read the column {name:?}; hint: grant SELECT on it, or leave it out"
         )))),
         None => Ok(()),
@@ -243,7 +243,7 @@ fn report_choices(query: &TableQuery, transformed: Option<&ReferenceSystem>, ope
 fn choose_crs(
     stored: Option<ReferenceSystem>,
     opening: &Opening,
-) -> Result<(BodyCrs, Option<ReferenceSystem>), String> {
+) -> Result<(BodyCrs, Option<ReferenceSystem>), Message> {
     match stored {
         Some(system) => opening.system_of(system),
         None if opening.rule.accepts_any_crs => {
@@ -263,7 +263,10 @@ fn geodesic_edges(query: &TableQuery, opening: &Opening) -> Option<GeodesicEdges
     Some(edges)
 }
 
-fn description_of(access: &DatabaseAccess, query: &TableQuery) -> Result<TableDescription, String> {
+fn description_of(
+    access: &DatabaseAccess,
+    query: &TableQuery,
+) -> Result<TableDescription, Message> {
     let Some((oid, _)) = query.relation else {
         return Ok(TableDescription::default());
     };
@@ -272,7 +275,7 @@ fn description_of(access: &DatabaseAccess, query: &TableQuery) -> Result<TableDe
     access
         .run(async |client| Ok(description::read(client, oid, is_of_schema).await))
         .flatten()
-        .map_err(|fault| fault.detail)
+        .map_err(|fault| fault.message)
 }
 
 /// Returns the indices of the columns that the user has named for the ids.

@@ -180,7 +180,9 @@ pub(super) async fn choose(
     let problem = match (&candidates[..], name) {
         ([only], _) => return Ok((*only).clone()),
         ([], _) if spatial.is_empty() => {
-            let problem = "it has no table with geometries that this user may read; hint: check the database, and grant SELECT";
+            let problem = message!(
+                "it has no table with geometries that this user may read; hint: check the database, and grant SELECT"
+            );
             return Err(Fault::configuration(problem));
         }
         ([], Some(name)) => format!(
@@ -193,9 +195,10 @@ pub(super) async fn choose(
         ),
     };
     if is_for_push && name.is_none() {
-        let fault =
-            Fault::configuration(problem + "; hint: name one, or take all tables of a schema");
+        let fault = Fault::configuration(message!(
+            "{problem}; hint: name one, or take all tables of a schema"
+        ));
         return Err(fault.about(Setting::InputLayer).about(Setting::AllTables));
     }
-    Err(Fault::configuration(problem + "; hint: name one").about(Setting::InputLayer))
+    Err(Fault::configuration(message!("{problem}; hint: name one")).about(Setting::InputLayer))
 }

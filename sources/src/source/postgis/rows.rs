@@ -4,7 +4,7 @@ use std::{borrow::Cow, io, pin::pin};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
-    Fault, FaultKind, Setting,
+    Fault, FaultKind, Message, Setting,
     plumbing::unshared,
     postgres::fault_of,
     schema::SchemaColumn,
@@ -143,9 +143,9 @@ impl DatabaseRows {
         }
         // From here on, the table is locked against changes of its columns. A follower has checked them.
         if writer.sink().is_none() && !self.query.is_current(client).await? {
-            return Err(Fault::unavailable(
-                "its columns have just changed; hint: publish it again",
-            ));
+            return Err(Fault::unavailable(message!(
+                "its columns have just changed; hint: publish it again"
+            )));
         }
         if !self.rejects_failing_rows {
             return self
@@ -169,7 +169,7 @@ impl DatabaseRows {
 
             failing = if passed == first { failing + 1 } else { 1 };
             if failing == FAILING_ROWS {
-                let detail = format!(
+                let detail = message!(
                     "{FAILING_ROWS} rows in succession have an error: {fault}; hint: correct them, or their CRS"
                 );
                 return Err(Fault::new(FaultKind::Rejected, detail));
@@ -226,7 +226,7 @@ impl DatabaseRows {
         let cells = self.query.cells(&row, writer).map_err(fault_of)?;
         if writer.sink().is_none_or(|sink| sink.wants(&cells)) {
             let id = self.shown_id(&query::id_of(&self.query.key, &cells), &cells);
-            let problem = with_row_id(id, format!("{cause}; hint: correct the row"));
+            let problem = with_row_id(id, message!("{cause}; hint: correct the row"));
             writer.reject(&problem).map_err(unread)?;
         }
         Ok(())
@@ -302,8 +302,8 @@ impl DatabaseRows {
     }
 
     /// Returns a geometry of a row. It names its SRID only if the rows can differ in that.
-    fn wkb<'r>(&self, row: &'r Row, column: usize) -> Result<Option<Cow<'r, [u8]>>, String> {
-        let Some(Ewkb(ewkb)) = row.try_get(column).map_err(|error| error.to_string())? else {
+    fn wkb<'r>(&self, row: &'r Row, column: usize) -> Result<Option<Cow<'r, [u8]>>, Message> {
+        let Some(Ewkb(ewkb)) = row.try_get(column).map_err(|error| message!("{error}"))? else {
             return Ok(None);
         };
         if self.srid.is_none() && !self.rule.ignores_names {
@@ -318,7 +318,7 @@ impl DatabaseRows {
     }
 
     /// Checks that a stored geometry has the SRID of the other rows.
-    fn check_srid(&self, row_srid: u32, wkb: &[u8]) -> Result<(), String> {
+    fn check_srid(&self, row_srid: u32, wkb: &[u8]) -> Result<(), Message> {
         let Some(srid) = self.srid.filter(|srid| *srid != row_srid) else {
             return Ok(());
         };
@@ -329,7 +329,7 @@ impl DatabaseRows {
             return Ok(());
         }
 
-        Err(Setting::Sql.after(format!(
+        Err(Setting::Sql.after(message!(
             "a table has one CRS, but its SRID is {row_srid}, and that of other rows {srid}; hint: select ST_Transform({}, {srid})",
             self.query.geometry_column()
         )))
@@ -346,7 +346,7 @@ impl DatabaseRows {
         &mut self,
         row: &Row,
         writer: &mut FeatureWriter<'_>,
-    ) -> Result<Option<ConvertedGeometry>, String> {
+    ) -> Result<Option<ConvertedGeometry>, Message> {
         let stored = self.wkb(row, STORED)?;
         if let Some(ewkb) = &stored {
             self.warn_of_missing_srid(ewkb, writer);
@@ -377,14 +377,14 @@ impl DatabaseRows {
             return Ok(None);
         };
         let mut geometry = geometry.map_err(|problem| {
-            Setting::Sql.after(format!("{problem}; hint: {FOR_THE_OWNER} with a query"))
+            Setting::Sql.after(message!("{problem}; hint: {FOR_THE_OWNER} with a query"))
         })?;
         geometry.has_curves |= had_curves;
 
         let geometry = geometry.with_own_system(self.rule.is_declared);
         if let Some(epsg) = geometry.crs {
             reproject::named(&epsg.to_string()).map_err(|cause| {
-                Setting::Sql.after(cause + "; hint: select ST_Transform(COLUMN, 4326)")
+                Setting::Sql.after(message!("{cause}; hint: select ST_Transform(COLUMN, 4326)"))
             })?;
         }
         Ok(Some(geometry))

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use geoclaim_common::{Fault, Setting, postgres::Database};
+use geoclaim_common::{Fault, Message, Setting, postgres::Database};
 
 use super::{access::DatabaseAccess, relations::Relation, source_of, unreadable};
 use crate::source::{FileOptions, Source, database::DatabaseName};
@@ -94,27 +94,26 @@ impl SchemaTables {
         }
 
         if sources.len() != chosen.len() {
-            return Err(cannot(Fault::unavailable(
-                "a table has just been renamed; hint: try again",
-            )));
+            return Err(cannot(Fault::unavailable(message!(
+                "a table has just been renamed; hint: try again"
+            ))));
         }
         Ok(sources)
     }
 }
 
 /// Returns the `named` one of the schemas that have tables, or without a name the only one.
-fn choose_schema(schemas: &[&str], named: Option<&str>) -> Result<String, String> {
+fn choose_schema(schemas: &[&str], named: Option<&str>) -> Result<String, Message> {
     match (schemas, named) {
-        ([], _) => Err(
+        ([], _) => Err(message!(
             "it has no table that this user may read; hint: check the database, and grant SELECT"
-                .to_owned(),
-        ),
+        )),
         (_, Some(named)) if schemas.contains(&named) => Ok(named.to_owned()),
-        (_, Some(named)) => Err(format!(
+        (_, Some(named)) => Err(message!(
             "it has no tables in a schema {named:?}, but in {schemas:?}; hint: name one"
         )),
         ([only], None) => Ok((*only).to_owned()),
-        (_, None) => Err(format!(
+        (_, None) => Err(message!(
             "it has tables in several schemas: {schemas:?}; hint: name one"
         )),
     }
@@ -130,8 +129,11 @@ mod tests {
         assert_eq!(choose_schema(&["a", "b"], Some("b")).unwrap(), "b");
 
         let problem = choose_schema(&["a"], Some("b")).unwrap_err();
-        assert!(problem.contains("no tables in a schema \"b\""), "{problem}");
+        assert!(
+            problem.to_string().contains("no tables in a schema \"b\""),
+            "{problem}"
+        );
         let problem = choose_schema(&["a", "b"], None).unwrap_err();
-        assert!(problem.contains("several schemas"), "{problem}");
+        assert!(problem.to_string().contains("several schemas"), "{problem}");
     }
 }

@@ -1,6 +1,6 @@
 //! Recognises URLs, and refuses those whose completeness geoclaim cannot check.
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Message};
 use url::Url;
 
 use crate::source::names::{shell_word, split_layer};
@@ -50,13 +50,14 @@ pub(in crate::source) fn shown(text: &str) -> String {
 /// Parses the URL of an input. Refuses one with credentials, and that of a WFS or an OGC API,
 /// which would give only one page. `accepts_page` allows such a URL if it has no driver prefix.
 pub(super) fn checked_url(text: &str, accepts_page: bool) -> Result<Url, Fault> {
-    let refusal = |why: &str| Fault::configuration(format!("cannot read {}: {why}", shown(text)));
-    let mut url = url_of(text).map_err(|error| refusal(&format!("{error}; hint: correct it")))?;
+    let refusal =
+        |why: Message| Fault::configuration(message!("cannot read {}: {why}", shown(text)));
+    let mut url = url_of(text).map_err(|error| refusal(message!("{error}; hint: correct it")))?;
 
     if !url.username().is_empty() || url.password().is_some() {
-        return Err(refusal(
-            "it contains credentials; hint: write the user and the password into ~/.netrc",
-        ));
+        return Err(refusal(message!(
+            "it contains credentials; hint: write the user and the password into ~/.netrc"
+        )));
     }
     url.set_fragment(None);
 
@@ -71,14 +72,14 @@ pub(super) fn checked_url(text: &str, accepts_page: bool) -> Result<Url, Fault> 
         let layer = parameter(&url, &["typename", "typenames"]);
         let layer = shell_word(layer.as_deref().unwrap_or("LAYER").as_ref());
         let advice = gdal_advice(&format!("WFS:{}", without_secrets(&url)), &layer);
-        return Err(refusal(&format!(
+        return Err(refusal(message!(
             "it is a WFS, which has pages; hint: {advice}"
         )));
     }
 
     if driver == "OAPIF:" || collection_of(&url).is_some() {
         let advice = advice_for_pages(url.as_str());
-        return Err(refusal(&format!(
+        return Err(refusal(message!(
             "it is an OGC API, which has pages; hint: {advice}"
         )));
     }
@@ -102,7 +103,7 @@ fn collection_of(url: &Url) -> Option<String> {
 }
 
 /// Returns what to do with an address that gives only one page of GeoJSON.
-pub fn advice_for_pages(address: &str) -> String {
+pub fn advice_for_pages(address: &str) -> Message {
     if let Some(collection) = url_of(address).ok().as_ref().and_then(collection_of) {
         return gdal_advice(&format!("OAPIF:{collection}"), "");
     }
@@ -116,9 +117,9 @@ pub fn advice_for_pages(address: &str) -> String {
 
 /// Returns the advice to let GDAL fetch all pages. It uses a file, because in a pipe the job would
 /// begin before the exit status of GDAL is known.
-fn gdal_advice(dataset: &str, layer: &str) -> String {
+fn gdal_advice(dataset: &str, layer: &str) -> Message {
     let input = format!("{} {layer}", shell_word(dataset.as_ref()));
-    format!(
+    message!(
         "let GDAL write them all into a file, and use that only if GDAL succeeds:\n  ogr2ogr layer.gpkg {} && geoclaim COMMAND layer.gpkg …",
         input.trim_end()
     )

@@ -90,7 +90,7 @@ async fn choose_layer(service: &EsriService<'_>, choice: Option<&str>) -> Result
         .iter()
         .map(|(number, name)| format!("{number} {name:?}"))
         .collect();
-    let cause = format!(
+    let cause = message!(
         "it is a whole service, with the layers [{}]; hint: add /NUMBER to the address, or name one",
         labels.join(", ")
     );
@@ -121,7 +121,9 @@ async fn read_layer(
     let mut download = RowDownload::new(query, &listing);
     download.run(&mut staged).await?;
     if query.geometry.is_some() && !download.has_geometries && listing.rows > 1 {
-        let cause = "the layer declares geometries, but no row has one, so the service hides them; hint: use another service of its owner, or use a file that its portal exports";
+        let cause = message!(
+            "the layer declares geometries, but no row has one, so the service hides them; hint: use another service of its owner, or use a file that its portal exports"
+        );
         let fault = query.service.input.fault(FaultKind::Malformed, cause);
         return Err(fault.into());
     }

@@ -1,8 +1,8 @@
 //! Downloads a URL into a temporary folder.
 
-use std::{fmt, path::Path};
+use std::path::Path;
 
-use geoclaim_common::{Fault, Setting, store::Validators, task};
+use geoclaim_common::{Fault, Setting, ToMessage, store::Validators, task};
 use tempfile::TempDir;
 use url::Url;
 
@@ -55,7 +55,7 @@ impl WebRequest {
         let fetched =
             task::spawn_blocking(move || request.fetch_until(&path, known.as_ref(), cancelled))
                 .await
-                .map_err(|error| self.interruption(&error))??;
+                .map_err(|error| self.interruption(&error.to_string()))??;
         Ok(fetched.map(|fetched| self.finish_download(folder, fetched)))
     }
 
@@ -77,7 +77,7 @@ impl WebRequest {
         let folder = std::path::absolute(directory)
             .and_then(|parent| TempDir::with_prefix_in("geoclaim-", parent));
         folder.map_err(|error| {
-            Fault::configuration(format!(
+            Fault::configuration(message!(
                 "cannot download {} into {}: {error}; hint: choose another directory",
                 address::shown(&self.text),
                 directory.display()
@@ -118,9 +118,9 @@ impl WebRequest {
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    fn interruption(&self, cause: &dyn fmt::Display) -> Fault {
+    fn interruption(&self, cause: &dyn ToMessage) -> Fault {
         let shown = address::shown(&self.text);
-        Fault::unavailable(format!("cannot read {shown}: {cause}; hint: try again"))
+        Fault::unavailable(message!("cannot read {shown}: {cause}; hint: try again"))
     }
 
     /// Bundles the fetched file with its folder and with the options for reading it.
@@ -169,7 +169,7 @@ async fn fetch(
     _: &Path,
     _: Option<&Validators>,
 ) -> Result<Option<FetchedFile>, Fault> {
-    let detail = format!(
+    let detail = message!(
         "cannot read {}: it is a web address; hint: build with the Cargo feature http",
         address::shown(url.as_str())
     );

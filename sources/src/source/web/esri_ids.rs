@@ -116,7 +116,7 @@ impl ListedRange {
         can_count: bool,
     ) -> Result<Self, Fault> {
         let refusal = |cause: &str| {
-            let cause = format!("{cause}; hint: use a file that its portal exports");
+            let cause = message!("{cause}; hint: use a file that its portal exports");
             query.service.input.fault(FaultKind::Configuration, cause)
         };
         let filter = ("where", condition);

@@ -202,7 +202,7 @@ impl<'a> RowDownload<'a> {
 
         let blame_row = |fault: Fault| {
             let advice = query.advice_for(id);
-            fault.adding(&format!("it fails for the object id {id}; hint: {advice}"))
+            fault.adding(&message!("it fails for the object id {id}; hint: {advice}"))
         };
         self.page_size.failed(1);
         self.failures.row_failures += 1;
@@ -237,7 +237,7 @@ impl<'a> RowDownload<'a> {
         {
             return Err(AttemptError::Inconsistent {
                 cause: format!("the service lists the object id {id}, but does not send its row"),
-                advice: query.advice_for(id),
+                advice: query.advice_for(id).into(),
             });
         }
 
@@ -285,7 +285,7 @@ impl<'a> RowDownload<'a> {
         {
             return Err(AttemptError::Inconsistent {
                 cause: "the pages have different reference systems".to_owned(),
-                advice: "choose one with the parameter outSR in the address".to_owned(),
+                advice: "choose one with the parameter outSR in the address".into(),
             });
         }
         self.crs = crs;
@@ -321,7 +321,7 @@ impl<'a> RowDownload<'a> {
     fn id_in(&self, attributes: &Map<String, Value>) -> Result<i64, Fault> {
         let LayerQuery { service, key, .. } = self.query;
         attribute(attributes, key).and_then(integer).ok_or_else(|| {
-            let cause = format!(
+            let cause = message!(
                 "the service sends a row without its object id {key:?}; hint: use a file that its portal exports"
             );
             service.input.fault(FaultKind::Malformed, cause)
@@ -348,7 +348,7 @@ impl<'a> RowDownload<'a> {
                     "the service sends the object id {id} twice, but counts it once, as it can for a join of one to many"
                 ),
                 advice: "name the layer without the join, or use a file that its portal exports"
-                    .to_owned(),
+                    .into(),
             });
         }
         Ok(id)

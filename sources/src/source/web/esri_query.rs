@@ -1,7 +1,7 @@
 //! The queries for one ArcGIS layer.
 
 use geoclaim_common::{
-    Fault, FaultKind, Setting, limits,
+    Fault, FaultKind, Message, Setting, limits,
     store::{Setback, WebFailure},
 };
 use geoclaim_geometry::wkb::GeometryKind;
@@ -19,7 +19,7 @@ pub(super) enum AttemptError {
     /// the case that this persists.
     Inconsistent {
         cause: String,
-        advice: String,
+        advice: Message,
     },
     Failed(Fault),
 }
@@ -29,7 +29,7 @@ impl AttemptError {
         Self::Inconsistent {
             cause: cause.to_owned(),
             advice: "try again at a time with fewer edits, or use a file that its portal exports"
-                .to_owned(),
+                .into(),
         }
     }
 }
@@ -79,20 +79,20 @@ impl<'a> LayerQuery<'a> {
         layer: &'a EsriLayer,
         options: &FileOptions,
     ) -> Result<Self, Fault> {
-        let refusal = |cause: &str| service.input.fault(FaultKind::Configuration, cause);
+        let refusal = |cause: Message| service.input.fault(FaultKind::Configuration, cause);
         let key = layer.object_id().ok_or_else(|| {
-            refusal("it has no field with object ids, as a group or a raster has none; hint: name a feature layer or a table")
+            refusal(message!("it has no field with object ids, as a group or a raster has none; hint: name a feature layer or a table"))
         })?;
 
         let geometry = match layer.geometry_type.as_deref() {
             None | Some("" | "esriGeometryNull") if options.is_for_push => None,
             None | Some("" | "esriGeometryNull") => {
                 return Err(refusal(
-                    "it has no geometries; hint: name a layer that has them",
+                    message!("it has no geometries; hint: name a layer that has them"),
                 ));
             }
             Some(name) => Some(LayerGeometry::of(layer, name).ok_or_else(|| {
-                refusal(&format!(
+                refusal(message!(
                     "geoclaim reads no geometries of the type {name:.40} from a service; hint: use a file that its portal exports"
                 ))
             })?),
@@ -143,7 +143,9 @@ impl<'a> LayerQuery<'a> {
             .await;
         match response {
             Err(failure) if failure.setback == Setback::Failed => {
-                let cause = "its owner allows no queries; hint: use a file that its portal exports";
+                let cause = message!(
+                    "its owner allows no queries; hint: use a file that its portal exports"
+                );
                 Err(self.service.input.fault(FaultKind::Configuration, cause))
             }
             _ => Ok(()),
@@ -211,11 +213,11 @@ impl<'a> LayerQuery<'a> {
 
     /// Returns the error for a failed write to the temporary GeoPackage.
     pub(super) fn write_error(&self, error: &rusqlite::Error) -> Fault {
-        let cause = format!(
+        let cause = message!(
             "its temporary GeoPackage cannot be written: {error}; hint: make room for it, or choose another directory"
         );
         let fault = self.service.input.fault(FaultKind::Configuration, cause);
-        Fault::configuration(fault.detail)
+        Fault::configuration(fault.message)
             .caused_by(error)
             .about(Setting::SpoolDirectory)
     }

@@ -94,7 +94,7 @@ impl<'a> EsriService<'a> {
             ("outsr", _) => self.out_crs = Some(value.to_owned()),
             (other, _) => {
                 if is_query && other != "token" {
-                    let cause = format!(
+                    let cause = message!(
                         "geoclaim makes the queries for an ArcGIS layer itself, and takes no parameter {name:.40}; hint: keep only where, outSR and token"
                     );
                     return Err(self.input.fault(FaultKind::Configuration, cause));
@@ -206,7 +206,7 @@ impl<'a> EsriService<'a> {
 
     /// Returns a failure that a later run may not have.
     pub(super) fn transient(&self, setback: Setback, cause: &str) -> WebFailure {
-        let cause = format!("{cause}; hint: try again later");
+        let cause = message!("{cause}; hint: try again later");
         let fault = self.input.fault(FaultKind::Unavailable, cause);
         WebFailure { fault, setback }
     }
@@ -218,7 +218,7 @@ impl<'a> EsriService<'a> {
         if self.verified.get() == VerifiedUrl::Query {
             return self.transient(Setback::Failed, cause);
         }
-        let cause = format!(
+        let cause = message!(
             "{cause}; hint: if it is a login page, add ?token=TOKEN to the address, or write a password into ~/.netrc"
         );
         self.input.fault(FaultKind::Configuration, cause).into()
@@ -236,7 +236,7 @@ impl<'a> EsriService<'a> {
             let cause = format!("the service sends an invalid answer ({message:.200})");
             return self.transient(Setback::Failed, &cause);
         }
-        let cause = format!(
+        let cause = message!(
             "the answer is not that of an ArcGIS service ({message:.200}); hint: check the URL, or use a file that its portal exports"
         );
         self.input.fault(FaultKind::Malformed, cause).into()
@@ -246,7 +246,7 @@ impl<'a> EsriService<'a> {
     fn reported_failure(&self, error: &ReportedError) -> WebFailure {
         let cause = format!("the service reports {}", error.shown());
         let fault_with_hint =
-            |kind, advice| self.input.fault(kind, format!("{cause}; hint: {advice}"));
+            |kind, advice| self.input.fault(kind, message!("{cause}; hint: {advice}"));
         let verified = self.verified.get();
 
         if let Some(quota) = error.quota() {

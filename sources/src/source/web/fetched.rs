@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use geoclaim_common::{Fault, store::Validators};
+use geoclaim_common::{Fault, Message, ToMessage, store::Validators};
 use tempfile::TempDir;
 
 use super::service_layer;
@@ -55,13 +55,15 @@ impl WebDownload {
     }
 
     /// Replaces the path of the temporary file in a text by the URL.
-    pub(in crate::source) fn with_url(&self, text: &str) -> String {
-        text.replace(&*self.file.path.to_string_lossy(), &self.shown)
+    pub(in crate::source) fn with_url(&self, text: impl ToMessage) -> Message {
+        let mut message = text.to_message();
+        message.replace_value(&self.file.path.to_string_lossy(), &self.shown);
+        message
     }
 
     /// Replaces the path of the temporary file in an error by the URL.
     pub(in crate::source) fn named(&self, fault: Fault) -> Fault {
-        Fault::new(fault.kind, self.with_url(&fault.detail)).caused_by(&fault)
+        Fault::new(fault.kind, self.with_url(&fault.message)).caused_by(&fault)
     }
 
     /// Opens a source of the file with `open_file`, and adds what the file itself does not show: the
@@ -83,7 +85,7 @@ impl WebDownload {
         }
 
         let mut opened = open_file(opening)
-            .map_err(|error| io::Error::new(error.kind(), self.with_url(&error.to_string())))?;
+            .map_err(|error| io::Error::new(error.kind(), self.with_url(&error)))?;
         if let Some(layer) = &self.file.service
             && let Some(table) = &mut opened.table
         {

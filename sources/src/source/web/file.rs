@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use geoclaim_common::{
-    Fault, FaultKind, platform,
+    Fault, FaultKind, Message, platform,
     store::{SavedFile, Setback, Validators, WebFailure, WebInput},
 };
 
@@ -41,10 +41,7 @@ pub(super) async fn fetch(
         &packed_start,
     ));
     platform::replace(&temporary_path, &path).map_err(|error| {
-        input.fault(
-            FaultKind::Unavailable,
-            format_args!("{error}; hint: try again"),
-        )
+        input.fault(FaultKind::Unavailable, message!("{error}; hint: try again"))
     })?;
 
     let path = unpack(input, path).await?;
@@ -100,7 +97,7 @@ fn transient_error(input: &WebInput, path: &Path) -> Option<WebFailure> {
         Some(408 | 500 | 504) => Some(Setback::Failed),
         _ => None,
     })?;
-    let cause = format!(
+    let cause = message!(
         "the server reports {}; hint: try again later",
         error.shown()
     );
@@ -109,15 +106,17 @@ fn transient_error(input: &WebInput, path: &Path) -> Option<WebFailure> {
 }
 
 /// Returns why the format of a download is not read. `start` has the first bytes of the file.
-fn refusal_of_format(input: &WebInput, path: &Path, start: &[u8]) -> Option<String> {
+fn refusal_of_format(input: &WebInput, path: &Path, start: &[u8]) -> Option<Message> {
     let format = format_of(path)?;
     match (format.remedy, format.name) {
-        (Remedy::Download, _) => Some(format!(
+        (Remedy::Download, _) => Some(message!(
             "{}, and use the address of the data itself; a login page needs a token in the address, or a password in ~/.netrc",
             format.refusal(start, "FILE")
         )),
-        (Remedy::Command(_), _) => Some(with_download_hint(input, &format.refusal(start, "FILE"))),
-        (_, name @ ("Shapefile" | "MapInfo file")) => Some(format!(
+        (Remedy::Command(_), _) => {
+            Some(with_download_hint(input, &format.refusal(start, "FILE")).into())
+        }
+        (_, name @ ("Shapefile" | "MapInfo file")) => Some(message!(
             "it is one of the several files of a {name}; hint: use the address of a ZIP archive that has them all"
         )),
         _ => None,
@@ -125,11 +124,11 @@ fn refusal_of_format(input: &WebInput, path: &Path, start: &[u8]) -> Option<Stri
 }
 
 /// Returns why the plain JSON of Socrata is not read.
-fn refusal_of_socrata(saved: &SavedFile, start: &[u8]) -> Option<String> {
+fn refusal_of_socrata(saved: &SavedFile, start: &[u8]) -> Option<Message> {
     let export = socrata_export(saved)?;
     let has_features = memchr::memmem::find(start, b"\"Feature\"").is_some();
     (start.trim_ascii_start().starts_with(b"[") && !has_features).then(|| {
-        format!(
+        message!(
             "it is plain JSON from the API of Socrata, not GeoJSON; hint: use the full export {export}"
         )
     })

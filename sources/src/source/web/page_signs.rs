@@ -142,7 +142,7 @@ pub(super) fn detect_pagination(url: &Url, saved: &SavedFile, file: &Path) -> Re
         has_previous: link(&links, "prev").or(link(&links, "previous")).is_some(),
         truncation_header: None,
         next,
-        advice: "use the URL of the full export, or name all pages in one command".to_owned(),
+        advice: "use the URL of the full export, or name all pages in one command".into(),
     };
     // A page number with a limit gives the number of rows on the pages before.
     if page_number > 1
@@ -173,7 +173,7 @@ pub(super) fn detect_pagination(url: &Url, saved: &SavedFile, file: &Path) -> Re
             .or(query.limit)
             .or(Some(SOCRATA_ROWS));
         page.advice =
-            format!("use the full export {export}, or give a $limit above the number of rows");
+            message!("use the full export {export}, or give a $limit above the number of rows");
     }
     add_opendatasoft(&mut page, &saved.url);
 
@@ -347,7 +347,7 @@ fn add_opendatasoft(page: &mut ResponsePage, url: &Url) {
     page.offset = start.unwrap_or(0);
     let origin = url.origin().ascii_serialization();
     let dataset = parameter(url, &["dataset"]).unwrap_or_else(|| "DATASET".to_owned());
-    page.advice = format!(
+    page.advice = message!(
         "use the full export {origin}/api/explore/v2.1/catalog/datasets/{dataset}/exports/geojson"
     );
 }

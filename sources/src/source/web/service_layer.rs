@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use geoclaim_common::Setting;
+use geoclaim_common::{Message, Setting};
 
 use crate::{
     identity::IdRule,
@@ -74,7 +74,7 @@ impl ServiceLayer {
 
     /// Runs when the layer's file is opened. Refuses ids that cannot identify the rows, and adds a
     /// warning to `opening.notes` for each field or row that was changed or left out.
-    pub(super) fn open(&self, options: &FileOptions, opening: &Opening) -> Result<(), String> {
+    pub(super) fn open(&self, options: &FileOptions, opening: &Opening) -> Result<(), Message> {
         let Opening { name, notes, .. } = opening;
         if !self.has_repeated_ids {
             self.check_global_id(opening)?;
@@ -83,15 +83,15 @@ impl ServiceLayer {
         }
 
         for field in &self.left_out {
-            notes.add(NoteKind::FieldLeftOut, format_args!("{field:?} of {name}"));
+            notes.add(NoteKind::FieldLeftOut, message!("{field:?} of {name}"));
         }
         for (kind, id) in &self.corrections {
-            notes.add(*kind, format_args!("{name} (see the object id {id})"));
+            notes.add(*kind, message!("{name} (see the object id {id})"));
         }
 
         for ServiceNote { kind, field, rest } in &self.notes {
             if opening.wants(field) {
-                notes.add(*kind, format_args!("the field {field:?} of {name} {rest}"));
+                notes.add(*kind, message!("the field {field:?} of {name} {rest}"));
             }
         }
         if opening.run.earlier.descriptions == DescriptionNeed::Required {
@@ -100,21 +100,21 @@ impl ServiceLayer {
                 .iter()
                 .filter(|field| opening.wants(field))
             {
-                notes.add(NoteKind::SubtypeDomain, format_args!("{field:?} of {name}"));
+                notes.add(NoteKind::SubtypeDomain, message!("{field:?} of {name}"));
             }
         }
 
         if let Some(code) = self.undefined_code
             && !opening.rule.is_overruled()
         {
-            notes.add(NoteKind::UndefinedCode, format_args!("{code} of {name}"));
+            notes.add(NoteKind::UndefinedCode, message!("{code} of {name}"));
         }
         Ok(())
     }
 
     /// For a layer whose rows share object ids, as in a one-to-many join: fails if the run would take
     /// the ids of its features from the object id.
-    fn check_repeated_ids(&self, opening: &Opening) -> Result<(), String> {
+    fn check_repeated_ids(&self, opening: &Opening) -> Result<(), Message> {
         let run = &opening.run;
         let key = self.key();
         let dataset_uses_object_id = run.earlier.key == EarlierKey::Columns(vec![key.clone()]);
@@ -130,7 +130,7 @@ impl ServiceLayer {
         let mut ids = self.object_ids.ids.clone();
         ids.sort_unstable();
         let pair = ids.windows(2).find(|pair| pair[0] == pair[1]);
-        Err(Setting::IdColumns.after(format!(
+        Err(Setting::IdColumns.after(message!(
             "several rows have the object id {}, as in a join of one to many; hint: name the fields that identify a row, such as {key:?} and the key of the joined table",
             pair.map_or(0, |pair| pair[0])
         )))
@@ -138,7 +138,7 @@ impl ServiceLayer {
 
     /// Handles a global id that is missing or repeated in some rows, so that the object id must replace
     /// it. Fails if that would change the ids of a dataset or a stream, and warns otherwise.
-    fn check_global_id(&self, opening: &Opening) -> Result<(), String> {
+    fn check_global_id(&self, opening: &Opening) -> Result<(), Message> {
         let run = &opening.run;
         let (Some(field), Some(id), IdRule::Member | IdRule::Content) =
             (&self.global_id, self.row_with_bad_global_id, &run.id_rule)
@@ -153,17 +153,17 @@ impl ServiceLayer {
         let key = self.key();
 
         if run.earlier.key == EarlierKey::Columns(vec![field.clone()]) {
-            return Err(Setting::IdColumns.after(format!(
+            return Err(Setting::IdColumns.after(message!(
                 "{cause}, and the dataset has its ids from that field; hint: {exclusion}; or change all ids once, to those in {key:?}"
             )));
         }
         if run.is_stream {
-            return Err(Setting::IdColumns.after(format!(
+            return Err(Setting::IdColumns.after(message!(
                 "{cause}; hint: {exclusion}; or, unless the topic has global ids already, take the ids from {key:?}"
             )));
         }
         let note = format_args!("{field:?} of {} (see the object id {id})", opening.name);
-        opening.notes.add(NoteKind::UnfitGlobalId, note);
+        opening.notes.add(NoteKind::UnfitGlobalId, note.to_string());
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use geoclaim_common::{Fault, FaultKind, store::WebInput};
+use geoclaim_common::{Fault, FaultKind, Message, ToMessage, store::WebInput};
 
 use super::{
     address::without_secrets,
@@ -52,7 +52,7 @@ pub(super) async fn unpack(input: &WebInput, mut file: PathBuf) -> Result<PathBu
     }
 
     let cause =
-        format!("it is packed more than {MAX_DEPTH} times; hint: download and unpack it yourself");
+        message!("it is packed more than {MAX_DEPTH} times; hint: download and unpack it yourself");
     Err(input.fault(FaultKind::Malformed, cause))
 }
 
@@ -194,17 +194,17 @@ async fn copy(input: &WebInput, mut from: impl Read, mut to: impl Write) -> Resu
 }
 
 /// Adds a `curl` command to a refusal whose advice works on a local `FILE`.
-pub(super) fn with_download_hint(input: &WebInput, refusal: &str) -> String {
+pub(super) fn with_download_hint(input: &WebInput, refusal: impl ToMessage) -> Message {
     let address = match input.address().query() {
         // The query can hold a token.
         Some(_) => "ADDRESS".to_owned(),
         None => shell_word(without_secrets(input.address()).as_ref()),
     };
-    format!("{refusal}\nhint: where FILE is a download of it:\n  curl -fL -o FILE {address}")
+    message!("{refusal}\nhint: where FILE is a download of it:\n  curl -fL -o FILE {address}")
 }
 
 fn unpack_error(input: &WebInput, error: &io::Error) -> Fault {
     let cause =
-        format!("it cannot be unpacked ({error}); hint: try again later, or tell its owner");
+        message!("it cannot be unpacked ({error}); hint: try again later, or tell its owner");
     input.fault(FaultKind::Malformed, cause)
 }

@@ -184,7 +184,10 @@ impl History {
     pub(super) async fn repair(&mut self) {
         // Only a consumer may change the selection of a copy.
         if let Err(fault) = self.job().verify().repair().await {
-            assert!(fault.detail.contains("filled with other areas"), "{fault}");
+            assert!(
+                fault.to_string().contains("filled with other areas"),
+                "{fault}"
+            );
             return;
         }
         // A killed consumer can leave a file without the table.

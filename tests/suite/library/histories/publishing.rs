@@ -88,7 +88,7 @@ impl History {
             Ok(published) => assert!(published.is_complete()),
             // A change without a new version fails the job, after all others are sent.
             Err(fault) => {
-                let is_correction = is_versioned && fault.detail.contains("same version");
+                let is_correction = is_versioned && fault.to_string().contains("same version");
                 assert!(is_correction, "{fault}");
             }
         }

@@ -119,7 +119,7 @@ async fn the_metadata_of_a_feed_is_checked_and_takes_precedence_over_properties(
         for (invalid, cause) in [(named(""), "0 bytes"), (micros, "check its unit")] {
             let fault = feed.delete_with("a", invalid).await.unwrap_err();
             assert!(
-                fault.kind == FaultKind::Malformed && fault.detail.contains(cause),
+                fault.kind == FaultKind::Malformed && fault.to_string().contains(cause),
                 "{fault}"
             );
         }

@@ -79,9 +79,9 @@ pub(super) async fn run(
     repairs: bool,
 ) -> Result<ExitCode, Failure> {
     if consume.areas.value().is_none() {
-        return Err(Failure::misuse(
-            "cannot verify the rows: no areas are given; hint: give the --aoi of the handler",
-        ));
+        return Err(Failure::misuse(message!(
+            "cannot verify the rows: no areas are given; hint: give the --aoi of the handler"
+        )));
     }
 
     let mut rows = verify(args, consume, repairs).await?;

@@ -94,7 +94,7 @@ fn check_one_geometry(query: &TableQuery) -> Result<(), Fault> {
         return Ok(());
     }
     let first = query.geometry_column();
-    let problem = format!(
+    let problem = message!(
         "it has geometries in the column {first:?}, and also in {others:?}; hint: name one"
     );
     Err(Fault::configuration(problem).about(Setting::GeometryColumns))

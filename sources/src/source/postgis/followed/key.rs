@@ -63,7 +63,9 @@ impl FollowedKey {
             .await
             .map_err(fault_of)?;
         if !row.get::<_, bool>(0) {
-            let problem = "the ids are neither its primary key, nor columns that are unique and NOT NULL; hint: add a primary key, or name such columns";
+            let problem = message!(
+                "the ids are neither its primary key, nor columns that are unique and NOT NULL; hint: add a primary key, or name such columns"
+            );
             return Err(Fault::configuration(problem).about(Setting::IdColumns));
         }
 

@@ -175,7 +175,7 @@ impl RowList {
         };
         let id = self.described.key.id_of_key(key);
         let problem =
-            format!("its key does not find the row {id:?}; hint: give the table another key");
+            message!("its key does not find the row {id:?}; hint: give the table another key");
         Err(self
             .described
             .table

@@ -47,7 +47,9 @@ pub struct FollowedTable {
 }
 
 fn not_followable() -> Fault {
-    let detail = "cannot follow the input: it is not one table of PostgreSQL; hint: name one table, or publish a file or a query on a schedule";
+    let detail = message!(
+        "cannot follow the input: it is not one table of PostgreSQL; hint: name one table, or publish a file or a query on a schedule"
+    );
     Fault::configuration(detail).about(Setting::InputLayer)
 }
 
@@ -137,7 +139,7 @@ impl FollowedTable {
         let FollowSetback::Failed(fault) = setback else {
             return setback;
         };
-        let detail = format!("cannot follow {}: {}", self.name(), fault.detail);
+        let detail = message!("cannot follow {}: {}", self.name(), fault.message);
         FollowSetback::Failed(Fault::new(fault.kind, detail).caused_by(&fault))
     }
 }

@@ -207,9 +207,9 @@ impl TableSession {
         let last_position = self.position.load(Ordering::Relaxed);
         let server = first_row(connection, statements, ServerState::of)?;
         if server.is_standby && server.position < last_position {
-            return Err(Fault::unavailable(
-                "the server is a standby that is behind the last round; hint: let it catch up, or connect with target_session_attrs=primary; after a restore, restart the job",
-            ));
+            return Err(Fault::unavailable(message!(
+                "the server is a standby that is behind the last round; hint: let it catch up, or connect with target_session_attrs=primary; after a restore, restart the job"
+            )));
         }
         Ok(server)
     }

@@ -99,18 +99,24 @@ impl ShapeQuery {
             .ok_or_else(|| Fault::unavailable("the table or a partition has just been replaced"))?;
 
         if let Some(number) = row.get::<_, Option<i32>>(5) {
-            let lacks_marks = format!(
+            let lacks_marks = message!(
                 "the role may not read the marks of its rows; hint: GRANT SELECT (xmin, tableoid, ctid) ON {name} TO {}",
                 row.get::<_, &str>(6)
             );
             let refusals = [
-                "it is a view; hint: follow its table, or publish the view on a schedule",
-                "it is a foreign table, or has one as a partition; hint: follow the table in its own database, or publish it on a schedule",
-                "other tables inherit from it, so its key need not be unique; hint: use declarative partitioning, or publish it on a schedule",
-                "row-level security can hide rows from this role, and all copies would lose them; hint: use a role with BYPASSRLS",
-                &lacks_marks,
+                message!("it is a view; hint: follow its table, or publish the view on a schedule"),
+                message!(
+                    "it is a foreign table, or has one as a partition; hint: follow the table in its own database, or publish it on a schedule"
+                ),
+                message!(
+                    "other tables inherit from it, so its key need not be unique; hint: use declarative partitioning, or publish it on a schedule"
+                ),
+                message!(
+                    "row-level security can hide rows from this role, and all copies would lose them; hint: use a role with BYPASSRLS"
+                ),
+                lacks_marks,
             ];
-            return Err(Fault::configuration(refusals[number as usize - 1]));
+            return Err(Fault::configuration(&refusals[number as usize - 1]));
         }
 
         let layout = PageLayout {

@@ -49,10 +49,12 @@ fn result_columns_of(columns: &[Column]) -> Vec<ResultColumn> {
 /// Returns the error for a query that lacks the `named` geometry column, or else any.
 fn missing_geometry_error(named: &[String]) -> Fault {
     if named.is_empty() {
-        return Fault::configuration("the query has no column with geometries; hint: select one")
-            .about(Setting::Sql);
+        return Fault::configuration(message!(
+            "the query has no column with geometries; hint: select one"
+        ))
+        .about(Setting::Sql);
     }
-    Fault::configuration(format!(
+    Fault::configuration(message!(
         "it has no column {:?} with geometries; hint: name one",
         named.join(",")
     ))
@@ -64,7 +66,7 @@ fn check_unique_names(columns: &[&Column]) -> Result<(), Fault> {
     let Some(repeated) = columns.iter().find(|column| !names.insert(column.name())) else {
         return Ok(());
     };
-    let problem = format!(
+    let problem = message!(
         "the query has two columns {:?}; hint: rename one with AS",
         repeated.name()
     );
