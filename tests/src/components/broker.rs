@@ -11,14 +11,16 @@ use super::ports;
 const CLUSTER_ID: &str = "Z2VvY2xhaW0tdGVzdHMtMQ";
 
 /// JVM options for a fast start and little memory. They also keep all files in the broker's folder.
-const JVM: [&str; 6] = [
+const JVM: [&str; 5] = [
     "-Xms64m",
     "-Xmx512m",
     "-XX:+UseSerialGC",
-    "-XX:TieredStopAtLevel=1",
     "-XX:-UsePerfData",
     "-Djava.awt.headless=true",
 ];
+
+/// JVM option that leaves out the optimising compiler, which pays off only after some minutes.
+pub(super) const QUICK_COMPILER: &str = "-XX:TieredStopAtLevel=1";
 
 /// Setting for a broker that a test stops. The controller accepts the broker again only after this
 /// timeout.

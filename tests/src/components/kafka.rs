@@ -11,7 +11,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::broker::{
-    BrokerPlace, Listener, QUICK_RETURN, format_storage, java_command, write_settings,
+    BrokerPlace, Listener, QUICK_COMPILER, QUICK_RETURN, format_storage, java_command,
+    write_settings,
 };
 use super::folder::Folder;
 use super::process::Signal;
@@ -135,6 +136,10 @@ impl Kafka {
 
         let log = path.join("server.log");
         let mut command = java_command(&java, &jars, path);
+        // `tests/run` sets this only for the process that starts the shared servers.
+        if std::env::var_os("TEST_SERVERS_RUN_LONG").is_none() {
+            command.arg(QUICK_COMPILER);
+        }
         let keys = "sasl.oauthbearer.jwks.endpoint.url";
         if let Some((_, url)) = settings.iter().find(|(name, _)| *name == keys) {
             command.arg(format!(
