@@ -31,13 +31,14 @@ def set_variables() -> None:
             os.environ["TEST_MEMORY_FOLDER"] = str(memory)
 
 
-def services(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    variables = os.environ | {"GEOCLAIM_SERVICES_DIR": str(folder)}
+def services(folder: Path, *arguments: str, **further: str) -> subprocess.CompletedProcess[str]:
+    variables = os.environ | further | {"GEOCLAIM_SERVICES_DIR": str(folder)}
     return subprocess.run([ROOT / "tests/services", *arguments], env=variables, capture_output=True, text=True)
 
 
-def start(folder: Path, *owner: str) -> None:
-    started = services(folder, "up", "--for-tests", *owner)
+def start(folder: Path, *owner: str, is_long: bool) -> None:
+    variables = {"TEST_SERVERS_RUN_LONG": "1"} if is_long else {}
+    started = services(folder, "up", "--for-tests", *owner, **variables)
     if started.returncode:
         raise SystemExit(started.stderr)
     os.environ |= dict(re.findall(r"export (\w+)=(.*)", started.stdout))
@@ -50,9 +51,9 @@ def empty() -> None:
 
 
 @contextlib.contextmanager
-def own(folder: Path) -> Iterator[None]:
+def own(folder: Path, *, is_long: bool) -> Iterator[None]:
     """Sets TEST_SERVERS_PORT for servers that end with the block, or with this process."""
-    start(folder, str(os.getpid()))
+    start(folder, str(os.getpid()), is_long=is_long)
     try:
         yield
     finally:
@@ -65,6 +66,6 @@ def kept() -> Iterator[None]:
     KEPT.mkdir(parents=True, exist_ok=True)
     with (KEPT / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        start(KEPT)
+        start(KEPT, is_long=False)
         empty()
         yield
