@@ -11,12 +11,12 @@ use geoclaim_common::{
 };
 
 use super::{
-    super::{access::DatabaseAccess, prepare},
+    super::{FAILING_ROWS, access::DatabaseAccess, prepare},
     FollowSetback,
     described::{DescribedTable, OTHER_SHAPE},
 };
 use crate::{
-    read::{InputBody, InputNotes, RawBody, ReadOptions, ReadProblem, SourceLocation},
+    read::{InputBody, InputNotes, RawBody, ReadOptions, ReadProblem, SourceLocation, too_large},
     source::{InputRun, OpenedText, Opening},
     table::RowSink,
 };
@@ -88,6 +88,7 @@ impl KeyBatch {
             .copy()
             .with_all_rows()
             .in_run(run);
+        let max_bytes = options.max_bytes;
         let checks = source.opened_with(options, notes, &mut |opening| self.select(opening));
 
         let mut bodies = ScratchReader::new(std::mem::take(&mut self.bodies));
@@ -97,8 +98,11 @@ impl KeyBatch {
             let length = length.map_err(|problem| ReadProblem { place, ..problem })?;
             let bytes = bodies.take(length).map_err(|error| ReadProblem {
                 is_failure: true,
-                ..ReadProblem::new(place, format!("cannot read the source: {error}"))
+                ..ReadProblem::new(place, message!("cannot read the source: {error}"))
             })?;
+            if length > max_bytes {
+                return Err(ReadProblem::new(place, too_large(max_bytes)));
+            }
             Ok(RawBody { bytes, place })
         }))
     }
@@ -165,14 +169,16 @@ impl RowSink for KeyBatch {
     }
 
     fn add(&mut self, row: Result<&[u8], ReadProblem>) -> io::Result<()> {
-        let is_body = row.is_ok();
         if let Ok(body) = row {
             self.bodies.append(body)?;
         }
         self.lengths.push(row.map(|body| body.len() as u64));
 
-        // Failing rows do not end the batch, so that a whole series of them is noticed.
-        if is_body && self.elapsed() > READING_TIME && self.indices.len() < self.keys.len() {
+        // A series of failing rows ends the batch only when it is long enough to have been noticed.
+        let last_rows = self.lengths.iter().rev().take(FAILING_ROWS + 1);
+        let failing = last_rows.take_while(|row| row.is_err()).count();
+        let is_in_series = (1..=FAILING_ROWS).contains(&failing);
+        if !is_in_series && self.elapsed() > READING_TIME && self.indices.len() < self.keys.len() {
             self.end = Some(BatchEnd::Cut);
             return Err(io::Error::other("the time of the batch is up"));
         }
