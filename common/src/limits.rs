@@ -101,8 +101,11 @@ pub const CONSUME_IN_FLIGHT_BYTES: u64 = 512 << 20;
 /// record becomes a dead letter without its value.
 pub const RECEIVE_BYTES: usize = 20 << 20;
 
-/// Maximum length of an error text in a dead letter or a log line, in bytes.
+/// Maximum length of each text of a user or a server in a dead letter or a log line, in bytes.
 pub const ERROR_TEXT_BYTES: usize = 256;
+
+/// Maximum length of the whole error in a dead letter, in bytes.
+pub const LETTER_DETAIL_BYTES: usize = 1_024;
 
 /// Maximum size of the headers that a dead letter adds to its record, in bytes. They are a feature
 /// id, an event id, a topic name and an error text, each twice, and the header names.

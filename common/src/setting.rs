@@ -208,15 +208,26 @@ impl Setting {
         *FRONT_END.write() = Some(front_end);
     }
 
-    /// Returns the end of a text that is about these settings.
-    pub(crate) fn names_in_brackets(settings: &[Self]) -> String {
-        let front_end = *FRONT_END.read();
-        let name_of = front_end.unwrap_or(|setting| Some(format!("`{}`", setting.name())));
-        let names = Vec::from_iter(settings.iter().copied().filter_map(name_of));
-        if names.is_empty() {
-            return String::new();
+    /// Returns the end of a text that is about these settings, with the names of the front end.
+    pub(crate) fn shown(settings: &[Self]) -> String {
+        match *FRONT_END.read() {
+            Some(name_of) => in_brackets("", settings, name_of),
+            None => Self::in_rust(settings),
         }
-        let label = if front_end.is_some() { "" } else { "setting " };
-        format!(" ({label}{})", names.join(" or "))
     }
+
+    /// Returns that end with the names in Rust.
+    pub(crate) fn in_rust(settings: &[Self]) -> String {
+        in_brackets("setting ", settings, |setting| {
+            Some(format!("`{}`", setting.name()))
+        })
+    }
+}
+
+fn in_brackets(label: &str, settings: &[Setting], name_of: SettingNames) -> String {
+    let names = Vec::from_iter(settings.iter().copied().filter_map(name_of));
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(" ({label}{})", names.join(" or "))
 }

@@ -49,7 +49,7 @@ pub fn read_version(text: &str, now: Timestamp) -> Result<i64, Message> {
     match parse_value(text) {
         Some(WrittenValue::Number(version, "")) => Ok(version),
         Some(WrittenValue::Time(time)) => check_not_ahead(time, now).map(|()| time.as_millis()),
-        _ => Err(parse_error(text, "integer of 64 bits").into()),
+        _ => Err(parse_error(text, "integer of 64 bits")),
     }
 }
 
@@ -84,7 +84,10 @@ pub fn read_time(text: &str) -> Result<Timestamp, Message> {
         Some(WrittenValue::Number(millis, _)) if MILLIS.contains(&millis) => {
             Ok(Timestamp::from_millis(millis))
         }
-        _ => Err(parse_error(text, "Unix time in seconds (10 digits) or milliseconds").into()),
+        _ => Err(parse_error(
+            text,
+            "Unix time in seconds (10 digits) or milliseconds",
+        )),
     }
 }
 

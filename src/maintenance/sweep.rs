@@ -373,12 +373,14 @@ impl OpenSweep {
         let mut report = report?;
 
         // The advice to name or to forget topics is wrong for those that a router has just added.
-        if report.refusal_settings.contains(&Setting::ForgottenTopics)
+        if report
+            .refused
+            .as_ref()
+            .is_some_and(|refusal| refusal.settings().contains(&Setting::ForgottenTopics))
             && StoreTopics::read(&store)
                 .await
                 .is_ok_and(|now| now != self.store_topics)
         {
-            report.refusal_settings.clear();
             report.refused = Some(message!(
                 "cannot sweep: the store has got further topics since the sweep began; hint: run it again"
             ));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::Shared};
-use geoclaim_common::{Fault, FaultKind, clock::Stopwatch};
+use geoclaim_common::{Fault, FaultKind, ToMessage, clock::Stopwatch};
 use geoclaim_producer::{
     EventMetadata, Problem, ProblemKind, PublishCounters, PublishReport, Publisher,
     PublisherBuilder,

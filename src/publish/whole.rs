@@ -68,9 +68,9 @@ impl WholeInput {
         notes: &InputNotes,
     ) -> Result<Option<Fault>, Fault> {
         let refused = |cause: &str, hint: &str| {
-            Fault::malformed(
-                message!("cannot publish the input: {cause}; hint: {hint}").with_nothing_sent(),
-            )
+            Fault::malformed(message!(
+                "cannot publish the input: {cause}; nothing was sent; hint: {hint}"
+            ))
         };
         if let Some(problem) = self.columns.ledger.refusal() {
             let refusal = message!("cannot publish {problem}").with_nothing_sent();

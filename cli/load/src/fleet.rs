@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, ToMessage};
 use geoclaim_consumer::{
     areas::{AreaSet, refine},
     ledger::{LedgerEntry, LedgerKey, LedgerReader},
@@ -15,7 +15,7 @@ use geoclaim_geometry::{Bbox, extent::measure};
 /// # Errors
 /// Returns an error if the box crosses the antimeridian.
 pub fn regions(area: &Bbox, count: u16) -> Result<Vec<Bbox>, Fault> {
-    let cannot = |why: &dyn std::fmt::Display| {
+    let cannot = |why: &dyn ToMessage| {
         Fault::configuration(message!("cannot cut {area} into regions: {why}"))
     };
     if area.crosses_antimeridian() {
@@ -34,7 +34,7 @@ pub fn regions(area: &Bbox, count: u16) -> Result<Vec<Bbox>, Fault> {
             let west = edge(area.west(), area.east(), column, columns);
             let east = edge(area.west(), area.east(), column + 1, columns);
             let region = Bbox::new(west, south, east, north);
-            regions.push(region.map_err(|error| cannot(&error))?);
+            regions.push(region.map_err(|error| cannot(&error.to_string()))?);
         }
     }
     Ok(regions)

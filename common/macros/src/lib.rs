@@ -6,7 +6,8 @@ use syn::{Error, Expr, ExprLit, Ident, Lit, LitStr, Token, parse_quote, punctuat
 
 /// The marks of a template, with their variants of `MessagePart`. A mark stands before the shorter
 /// ones that it contains.
-const MARKS: [(&str, &str); 4] = [
+const MARKS: [(&str, &str); 5] = [
+    ("; nothing was sent", "NothingSent"),
     ("; hint: ", "Hint"),
     ("; also: ", "FurtherCause"),
     (":\n  ", "Command"),

@@ -102,8 +102,8 @@ pub(super) fn token(config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> 
         return Err("sasl.oauthbearer.method is not oidc".into());
     };
     token.map_err(|fault| match fault.kind {
-        FaultKind::Unavailable => message!("{UNAVAILABLE}{fault}").into(),
-        _ => message!("{REFUSED}{fault}").into(),
+        FaultKind::Unavailable => format!("{UNAVAILABLE}{}", fault.message.sentence()).into(),
+        _ => format!("{REFUSED}{}", fault.message.sentence()).into(),
     })
 }
 

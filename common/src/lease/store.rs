@@ -108,7 +108,7 @@ impl StoreLeases {
             .await
             .map_err(|failure| match failure.fault.kind {
                 FaultKind::TooLarge => {
-                    Fault::configuration(message!("invalid lease object: {failure}")).into()
+                    Fault::configuration(message!("invalid lease object: {}", failure.fault)).into()
                 }
                 _ => failure,
             })?;

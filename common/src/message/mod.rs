@@ -246,6 +246,7 @@ impl MessageContent {
                 }
             }
             MessagePart::Message(inner) => self.append(*inner.0),
+            MessagePart::NothingSent => self.is_nothing_sent = true,
             MessagePart::Hint => self.hints.push(MessageHint::default()),
             MessagePart::FurtherCause => self.earlier_causes.push(mem::take(&mut self.last_cause)),
             MessagePart::Colon => {

@@ -24,6 +24,8 @@ pub enum MessagePart {
     Colon,
     /// Begins another cause.
     FurtherCause,
+    /// Says that the failure has left the topic or the dataset as it was.
+    NothingSent,
     /// Begins a hint.
     Hint,
     /// Begins the command of a hint.

@@ -29,7 +29,13 @@ impl Message {
     /// Returns the message as a plain sentence, for a place where its parts get no lines of their
     /// own, such as a report.
     pub fn sentence(&self) -> String {
-        self.text(&PLAIN, Phrase::to_string)
+        self.text(&PLAIN, Phrase::to_string) + &Setting::shown(self.settings())
+    }
+
+    /// Returns the text for an object whose bytes must not depend on the front end.
+    #[doc(hidden)]
+    pub fn stored_text(&self) -> String {
+        self.text(&MARKED, Phrase::to_string) + &Setting::in_rust(self.settings())
     }
 
     /// Returns the [sentence](Self::sentence) as one line, for a log or a dead letter.
@@ -45,10 +51,10 @@ impl Message {
                 line.push(character);
             }
         }
-        line
+        line + &Setting::shown(self.settings())
     }
 
-    /// `write` gives the text of the action and of each cause.
+    /// Leaves out the settings. `write` gives the text of the action and of each cause.
     fn text(&self, marks: &Marks, write: fn(&Phrase) -> String) -> String {
         let mut text = self
             .action()
@@ -68,7 +74,7 @@ impl Message {
                 mark = marks.hint_after_command;
             }
         }
-        text + &Setting::names_in_brackets(self.settings())
+        text
     }
 }
 
@@ -88,13 +94,13 @@ fn with_foreign_text_cut(phrase: &Phrase) -> String {
 
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text(&MARKED, Phrase::to_string))
+        f.write_str(&(self.text(&MARKED, Phrase::to_string) + &Setting::shown(self.settings())))
     }
 }
 
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.text(&MARKED, Phrase::to_string).fmt(f)
+        self.to_string().fmt(f)
     }
 }
 

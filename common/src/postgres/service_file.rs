@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::parameters::{ConnectionParameters, known_name, variable};
-use crate::{Fault, platform};
+use crate::{Fault, Message, platform};
 
 /// Adds the parameters of the service that the URL or `PGSERVICE` names.
 pub(super) fn add_service(parameters: &mut ConnectionParameters) -> Result<(), Fault> {
@@ -128,6 +128,6 @@ mod tests {
         assert_eq!(values, [Some("a".into()), Some("2".into()), None]);
 
         let problem = add_section(text, "next", Path::new("f"), &mut parameters).unwrap_err();
-        assert!(problem.starts_with("line 10 of f"), "{problem}");
+        assert!(problem.to_string().starts_with("line 10 of f"), "{problem}");
     }
 }

@@ -44,7 +44,7 @@ async fn request_missing_key(store: &Store) -> Result<(), StoreFailure> {
     let key = key::of(&Digest::of(b"geoclaim start-up check"));
     match store.get(&key).await.map_err(StoreFailure::from) {
         Err(mut failure) if failure.fault.kind != FaultKind::Missing => {
-            failure.fault.message = message!("cannot read from the store: {failure}");
+            failure.fault.message = message!("cannot read from the store: {}", failure.fault);
             Err(failure)
         }
         _ => Ok(()),

@@ -11,7 +11,7 @@ use url::Url;
 #[cfg(feature = "cloud")]
 use super::cloud;
 use super::{Retries, Store, local::LocalStore};
-use crate::Fault;
+use crate::{Fault, ToMessage};
 
 /// Location of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ pub(super) fn missing_feature(url: &Url) -> Fault {
 }
 
 fn open_local(path: &Path, creates: bool) -> Result<Store, Fault> {
-    let cannot_open = |error: &dyn std::fmt::Display| {
+    let cannot_open = |error: &dyn ToMessage| {
         Fault::configuration(message!(
             "cannot open store directory {}: {error}",
             path.display()
@@ -107,5 +107,5 @@ fn open_local(path: &Path, creates: bool) -> Result<Store, Fault> {
     }
     LocalStore::new(path)
         .map(|store| Arc::new(store) as Store)
-        .map_err(|error| cannot_open(&error))
+        .map_err(|error| cannot_open(&error.to_string()))
 }

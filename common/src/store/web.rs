@@ -48,8 +48,8 @@ struct WebStore {
 /// and is sent with each request.
 pub(super) fn open(url: &str, traffic: Arc<Traffic>) -> Result<Store, Fault> {
     let cannot =
-        |why: &dyn fmt::Display| Fault::configuration(message!("cannot open store URL: {why}"));
-    let mut folder = Url::parse(url).map_err(|error| cannot(&error))?;
+        |why: &dyn ToMessage| Fault::configuration(message!("cannot open store URL: {why}"));
+    let mut folder = Url::parse(url).map_err(|error| cannot(&error.to_string()))?;
     if !folder.username().is_empty() || folder.password().is_some() {
         return Err(cannot(&message!(
             "it contains credentials; hint: write the password into ~/.netrc"

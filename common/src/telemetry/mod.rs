@@ -19,7 +19,7 @@ use std::{fmt::Display, time::Duration};
 use ::metrics::counter;
 
 use crate::{
-    Fault, Message,
+    Fault, Message, ToMessage,
     fault::{RetrySettings, pause},
 };
 pub use gauges::JobGauges;
@@ -246,12 +246,12 @@ pub fn rejected(feature_id: &str, event_id: &str, why: &str) {
 /// Logs a temporary error of the Kafka client or a broker.
 ///
 /// Each failed connection of each client can cause one, so a process logs one in five seconds as a warning.
-pub fn kafka_retried(error: &impl Display) {
+pub fn kafka_retried(error: &impl ToMessage) {
     static WARNINGS: LogLimit = LogLimit::new();
     if !WARNINGS.allows(Duration::from_secs(5)) {
-        return minor_failure("use the Kafka client", error);
+        return minor_failure("use the Kafka client", &error.to_message());
     }
-    tracing::warn!(%error, "temporary Kafka error; retrying");
+    tracing::warn!(error = %error.to_message().sentence(), "temporary Kafka error; retrying");
 }
 
 /// Logs that the broker does not tell the settings of a topic. Logs it once for each topic.

@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | `geoclaim.reason` | stable name of the fault, such as `body_missing` |
 //! | `geoclaim.class` | class of the fault, such as `missing`, see [`FaultKind::class`] |
-//! | `geoclaim.detail` | error text, one line of about 256 bytes |
+//! | `geoclaim.detail` | error text, one line of at most 1,024 bytes |
 //! | `geoclaim.attempts` | number of failed attempts |
 //! | `geoclaim.consumer` | name of the consumer that wrote the dead letter |
 //! | `geoclaim.feature_id`, `geoclaim.event_id` | ids from the envelope, if it could be decoded |
@@ -131,7 +131,7 @@ impl DeadLetters {
         }
 
         written.map_err(|error| {
-            let what = format!("cannot write the dead letter of {position}: {error}");
+            let what = message!("cannot write the dead letter of {position}: {error}");
             let detail =
                 message!("{what}; the offset stays before the record, so that it is not lost");
             Fault::new(error.kind, detail).caused_by(&error)

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 /// Result of a redrive. The counts after `fit` add up to `letters`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[must_use = "a failure may have ended the redrive early"]
 pub struct RedriveReport {
     /// Records in the dead-letter topic, without receipts.
     pub letters: u64,

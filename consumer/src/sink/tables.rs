@@ -298,7 +298,7 @@ impl LayerTables {
         if present.is_empty() {
             return self.unusable(message!("the sink has no such layer, and no other one; hint: check the sink, or consume into it"));
         }
-        self.unusable(&format!(
+        self.unusable(message!(
             "the sink has no such layer; it has: {}",
             present.join(", ")
         ))

@@ -61,7 +61,7 @@ pub(super) fn advice(
         }
     }
     if matches.is_empty() {
-        return search_command(named.first(), text).into();
+        return search_command(named.first(), text);
     }
 
     matches.sort_by_key(|candidate| !candidate.is_exact);

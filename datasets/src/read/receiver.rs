@@ -152,7 +152,7 @@ impl FeatureReceiver {
             cause = missing_body(&cause);
         }
         let first = Fault::new(fault.kind, message!("{id:?}: {cause}")).caused_by(&cause);
-        report.first_unreadable = Some(first.message.sentence());
+        report.first_unreadable = Some(first.one_line());
         report.first_fault = Some(first);
     }
 

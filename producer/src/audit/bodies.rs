@@ -154,7 +154,7 @@ pub(super) async fn verify_all(
                     verified.examples.push(format!(
                         "cannot mark {}: {}",
                         body.claim.key(),
-                        fault.message
+                        fault.message.sentence()
                     ));
                 }
                 Err(_) => {}
@@ -249,7 +249,7 @@ fn describe(body: &SelectedBody, fault: &Fault) -> String {
         .timestamp
         .map_or(String::new(), |time| format!(" of {}", time.to_rfc3339()));
     let reason = match fault.kind {
-        FaultKind::Mismatch => fault.message.clone(),
+        FaultKind::Mismatch => fault.message.sentence(),
         kind => kind.reason().into(),
     };
     format!("{}{time}: {reason} ({})", body.position, body.claim.key())

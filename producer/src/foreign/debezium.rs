@@ -179,10 +179,10 @@ pub(super) fn convert(
                     && (operation == "u" && before.is_none()
                         || doubts_nulls && after.values().any(Value::is_null)) =>
                 {
-                    return Err(toast::lacking_column("with the geometry").into());
+                    return Err(toast::lacking_column("with the geometry"));
                 }
                 [name] if doubts_nulls && after.get(name) == Some(&Value::Null) => {
-                    return Err(toast::lacking_column(name).into());
+                    return Err(toast::lacking_column(name));
                 }
                 _ => {}
             }
@@ -263,7 +263,7 @@ fn check_columns(
         let schema = fields.get(&**name).copied().unwrap_or(&Value::Null);
         let is_doubtful = may_be_partial && value.is_null() && toast::lacks_placeholder(schema);
         if is_doubtful || toast::is_placeholder(value, schema) {
-            return Err(toast::lacking_column(name).into());
+            return Err(toast::lacking_column(name));
         }
     }
     Ok(())

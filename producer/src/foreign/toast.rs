@@ -3,6 +3,7 @@
 //! PostgreSQL stores large values apart from their row (TOAST). It leaves unchanged ones out of its log, unless
 //! it logs the whole old row. Debezium then writes a placeholder, or null for geometries and some arrays.
 
+use geoclaim_common::Message;
 use serde_json::Value;
 
 use super::connect;
@@ -20,8 +21,8 @@ const SPELLINGS: [&str; 5] = [
 ];
 
 /// Returns the problem of an event that may lack the value of a column.
-pub(crate) fn lacking_column(column: &str) -> String {
-    format!(
+pub(crate) fn lacking_column(column: &str) -> Message {
+    message!(
         "cannot publish the row: the event may lack the unchanged large column {column}; \
          hint: run ALTER TABLE … REPLICA IDENTITY FULL, and update the row again"
     )

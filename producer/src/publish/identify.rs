@@ -97,9 +97,10 @@ impl Publisher {
         let work = async move {
             let (event, body) = self.measure_off_thread(unmeasured).await?;
             if event.envelope.feature_id != expected_id {
-                let problem = "cannot keep the order of the feature: its id is ambiguous; \
-                               hint: give it one id, or publish in the order of the input";
-                return Err(Box::new(event.failure(problem.to_owned())));
+                let problem = message!(
+                    "cannot keep the order of the feature: its id is ambiguous; hint: give it one id, or publish in the order of the input"
+                );
+                return Err(Box::new(event.failure(problem)));
             }
             match body {
                 Some(body) => self.store(event, *body, &putter).await,

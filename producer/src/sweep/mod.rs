@@ -99,10 +99,7 @@ impl Sweep {
         let started = Stopwatch::start();
         let refused = self.under_lease(shutdown.shared()).await.err();
         let mut report = self.counters.report(started.elapsed().as_secs_f64());
-        if let Some(fault) = refused {
-            report.refusal_settings = fault.settings();
-            report.refused = Some(fault.message);
-        }
+        report.refused = refused.map(|fault| fault.message);
         Ok(report)
     }
 

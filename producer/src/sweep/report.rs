@@ -59,10 +59,6 @@ pub struct SweepReport {
     pub unanswered: u64,
     /// Why the sweep ended early; `None` if it completed.
     pub refused: Option<Message>,
-    /// Settings whose change can remove that refusal.
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub refusal_settings: Vec<geoclaim_common::Setting>,
     /// Duration of the sweep, in seconds.
     pub seconds: f64,
 }

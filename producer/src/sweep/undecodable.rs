@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt as _;
 use geoclaim_common::{
-    Digest, Fault, Message, Setting,
+    Digest, Fault, Setting,
     store::{Store, layout::SWEEP},
 };
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};

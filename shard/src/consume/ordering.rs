@@ -77,7 +77,6 @@ impl ConsumeJob {
         group: &str,
     ) -> Option<Arc<CheckpointStore>> {
         let warn = |cause: Message| {
-            let cause = cause.to_owned();
             context.notices.give(Notice::WeakOrdering {
                 cause: cause.sentence(),
             });

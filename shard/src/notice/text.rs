@@ -64,7 +64,7 @@ impl fmt::Display for Notice {
             Self::Input(note) => note.to_string().into(),
             Self::MissingPages { cause } => message!("{cause}; the other features are not published"),
             Self::UnreadableState { cause } => message!("cannot list the snapshots of the topic: {cause}; allow this client to list and read the folder state/ of the store"),
-            Self::DamagedSnapshot { cause } => message!("{}; using the snapshot before it", cause),
+            Self::DamagedSnapshot { cause } => message!("{cause}; using the snapshot before it"),
             Self::PlainTopic => "the topic keeps no state, so all features are sent; after a snapshot (geoclaim snapshot), only changes are".into(),
             Self::FeedWithoutState => "the topic keeps no state, so a new copy lacks each feature whose record the broker has deleted; remove any lifecycle rule of the bucket, run geoclaim snapshot, and restart this publisher".into(),
             Self::IncompleteState => Setting::DeleteMissing.after(message!("the state may lack features, because the topic was recreated or has lost events that no snapshot has; until it is complete, all features are sent, and no new copy is right; {COMPLETING}")),

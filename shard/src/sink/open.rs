@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use geoclaim_common::Fault;
+use geoclaim_common::{Fault, Message};
 #[cfg(feature = "gpkg")]
 use geoclaim_consumer::sink::gpkg::GeoPackageSink;
 #[cfg(feature = "postgis")]

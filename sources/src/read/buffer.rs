@@ -18,7 +18,7 @@ const TAKE_OVER: usize = 1 << 20;
 /// Error of a temporary file. Other errors come from the source.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub(super) struct SpoolError(io::Error);
+pub(super) struct SpoolError(pub(super) io::Error);
 
 impl SpoolError {
     fn wrap(error: io::Error) -> io::Error {

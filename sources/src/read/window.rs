@@ -125,12 +125,13 @@ impl<R: io::Read> Window<R> {
                 self.ended = true;
                 self.buffer.drop_front(self.buffer.bytes().len());
                 // Errors of the operating system have a code. The others come from a damaged archive.
-                let is_spool = error
+                let of_spool = error
                     .get_ref()
-                    .is_some_and(|inner| inner.is::<SpoolError>());
+                    .and_then(|inner| inner.downcast_ref::<SpoolError>());
+                let cause = of_spool.map_or(&error, |inner| &inner.0);
                 Err(ReadProblem {
-                    is_failure: is_spool || error.raw_os_error().is_some(),
-                    ..self.problem(format!("cannot read the source: {error}"))
+                    is_failure: of_spool.is_some() || error.raw_os_error().is_some(),
+                    ..self.problem(message!("cannot read the source: {cause}"))
                 })
             }
         }

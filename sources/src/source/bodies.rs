@@ -283,7 +283,7 @@ impl SourceBodies {
             .and_then(|table| table.key.object_ids.clone());
 
         degrees_check.map_err(|problem| ReadProblem {
-            problem: body.with_id(problem.problem).into(),
+            problem: body.with_id(problem.problem),
             ..problem
         })?;
         Ok(body)
@@ -308,7 +308,7 @@ impl SourceBodies {
                 self.final_problem = Some(ReadProblem {
                     // Only errors of the operating system have a code. Others mean damaged content.
                     is_failure: error.raw_os_error().is_some(),
-                    ..ReadProblem::new(place, format!("cannot read the source: {error}"))
+                    ..ReadProblem::new(place, message!("cannot read the source: {error}"))
                 });
                 None
             }

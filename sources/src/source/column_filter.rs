@@ -188,7 +188,7 @@ impl ColumnFilter {
     pub(super) fn check_ids(&self) -> Result<(), Message> {
         let copied = self.copied_properties();
         if self.run.is_stream && !self.run.has_other_ids() && !copied.is_empty() {
-            return Err(private_ids(&copied).into());
+            return Err(private_ids(&copied));
         }
         Ok(())
     }
@@ -202,7 +202,7 @@ impl ColumnFilter {
         if columns.is_empty() {
             return Ok(());
         }
-        Err(private_ids(&columns).into())
+        Err(private_ids(&columns))
     }
 
     /// Returns the withheld properties that the members `id` repeat, although they must not.

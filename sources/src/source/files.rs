@@ -300,7 +300,7 @@ pub(super) fn source_of_file(path: &Path, options: &FileOptions) -> Result<Sourc
     };
     match format.remedy {
         Remedy::Parquet if cfg!(feature = "parquet") => Ok(Source::parquet(file, options.within)),
-        Remedy::Parquet => Err(without_parquet().into()),
+        Remedy::Parquet => Err(without_parquet()),
         Remedy::Zip => zip::source(name, file, options),
         Remedy::Csv => {
             // A wrong layout must show now, before a topic is created.

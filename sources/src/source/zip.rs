@@ -49,7 +49,7 @@ pub(super) fn source(name: String, file: &Path, options: &FileOptions) -> Result
     let listing = ZipListing::read(file).map_err(damaged)?;
     let layers = listing.layers(options.layer.as_deref(), options)?;
     if layers.is_empty() {
-        return Err(listing.no_data_error(&shell_word(file)).into());
+        return Err(listing.no_data_error(&shell_word(file)));
     }
     let (_, layer) = choose_layer(
         layers,

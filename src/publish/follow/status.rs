@@ -99,7 +99,7 @@ impl FollowerStatus {
         }
         match &refusal {
             same if *same == self.refusal => {}
-            // `one_line` would cut off the command at its end.
+            // The command at its end needs a line of its own.
             Some(fault) => tracing::warn!("{}", fault.message.sentence()),
             None => tracing::warn!("no deletions wait any more"),
         }

@@ -34,11 +34,9 @@ pub(super) struct VerdictArgs {
 /// Finds the verdict. Missing evidence is no failure, because the envelopes need neither a store
 /// nor the right to read other topics.
 pub(super) async fn find(args: &InspectArgs, id: &str) -> FeatureVerdict {
-    let verdict = ask(args, id)
+    ask(args, id)
         .await
-        .unwrap_or_else(|failure| FeatureVerdict::unknown(&failure.message));
-
-    verdict
+        .unwrap_or_else(|failure| FeatureVerdict::unknown(&failure.message))
 }
 
 async fn ask(args: &InspectArgs, id: &str) -> Result<FeatureVerdict, Failure> {

@@ -285,7 +285,7 @@ impl GroupContext {
             let topic = self.state().topic.clone();
             match consumer.seek(&topic, partition, Offset::Offset(next), CALL_TIMEOUT) {
                 Ok(()) => self.state().rewound(partition),
-                Err(error) => telemetry::kafka_retried(&error),
+                Err(error) => telemetry::kafka_retried(&error.to_string()),
             }
         }
     }

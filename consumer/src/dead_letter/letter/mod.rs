@@ -84,7 +84,7 @@ pub fn letter(
     let mut add = |name: &str, value: &str| record.headers.push(header(HEADER_PREFIX, name, value));
     add("reason", fault.kind.reason());
     add("class", fault.kind.class());
-    add("detail", &fault.one_line());
+    add("detail", &detail_of(fault));
     add("attempts", &failed.attempts.to_string());
     add("consumer", consumer);
     if let Some(envelope) = &envelope {
@@ -128,7 +128,7 @@ fn connect_headers(origin: &Origin, fault: &Fault, consumer: &str) -> [Header; 1
         ("stage", "TASK_PUT"),
         ("class.name", "geoclaim_consumer"),
         ("exception.class.name", fault.kind.reason()),
-        ("exception.message", &fault.one_line()),
+        ("exception.message", &detail_of(fault)),
         ("exception.stacktrace", ""),
     ]
     .map(|(name, value)| header(CONNECT_PREFIX, name, value))
@@ -272,6 +272,12 @@ pub fn redriven_from(headers: &[Header]) -> Option<LogPosition> {
 fn text_of<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
     let (_, value) = headers.iter().rev().find(|(other, _)| other == name)?;
     std::str::from_utf8(value.as_deref()?).ok()
+}
+
+fn detail_of(fault: &Fault) -> String {
+    let mut line = fault.one_line();
+    line.truncate(line.floor_char_boundary(geoclaim_common::limits::LETTER_DETAIL_BYTES));
+    line
 }
 
 #[cfg(test)]

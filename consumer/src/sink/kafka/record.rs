@@ -63,7 +63,7 @@ impl RecordWriter {
         self.build(change, is_again, buffer)
             .map_err(|error| match error {
                 RecordError::TooLarge { bytes } => self.too_large(bytes),
-                RecordError::Invalid(reason) => reason.into(),
+                RecordError::Invalid(reason) => reason,
             })
     }
 

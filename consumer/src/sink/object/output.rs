@@ -54,11 +54,11 @@ pub(super) fn sealed(
     parameters: &ClipParameters,
     clipped: Result<TextPieces, Message>,
 ) -> ClippedOutput {
-    // The text is stored, and a part of the object's digest.
-    let clipped = clipped.map_err(|why| why.to_string());
-    let refused = clipped.as_ref().err().cloned();
-    let mut pieces = clipped
-        .unwrap_or_else(|why| format!(r#"{{"refused":{}}}"#, serde_json::Value::from(why)).into());
+    let refused = clipped.as_ref().err().map(Message::sentence);
+    let mut pieces = clipped.unwrap_or_else(|why| {
+        let why = serde_json::Value::from(why.stored_text());
+        format!(r#"{{"refused":{why}}}"#).into()
+    });
     pieces.strip(b'}');
 
     let area = serde_json::Value::from(&*job.area);

@@ -340,13 +340,13 @@ impl UpsertFitter<'_> {
                 let why = message!(
                     "its id differs from the value of its key; hint: give both the same value"
                 );
-                return Err((row, why.to_owned()));
+                return Err((row, why));
             }
             if has_integer_ids && !id.parse::<i64>().is_ok_and(|number| number >= 0) {
                 let why = message!(
                     "the ids of the table are integers from 0 on; hint: correct the id, or push the whole table"
                 );
-                return Err((row, why.to_owned()));
+                return Err((row, why));
             }
 
             // These flags must be those that the member `id` has in a push of the whole table.

@@ -144,7 +144,7 @@ impl<'a> Disclosure<'a> {
     fn refusal(&self, cause: &str) -> Fault {
         let advice = advice_to_release(self.table, &self.unrequested);
         let detail = message!(
-            "cannot push the input: {cause}; nothing was sent; hint: {advice}\nhint: otherwise, leave out the private columns too"
+            "cannot push the input: {cause}; nothing was sent; hint: {advice}; hint: otherwise, leave out the private columns too"
         );
         Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
     }
@@ -153,7 +153,7 @@ impl<'a> Disclosure<'a> {
     fn refusal_of_name(&self, cause: &str) -> Fault {
         let advice = advice_to_release(self.table, &self.unrequested);
         let detail = message!(
-            "cannot push the input: {cause}; nothing was sent; hint: if you mean that dataset, correct the name\nhint: {advice}\nhint: otherwise, leave out the private columns too"
+            "cannot push the input: {cause}; nothing was sent; hint: if you mean that dataset, correct the name; hint: {advice}; hint: otherwise, leave out the private columns too"
         );
         Fault::new(FaultKind::Rejected, detail).about(Setting::DropColumns)
     }

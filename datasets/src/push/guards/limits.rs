@@ -155,8 +155,9 @@ impl Guards {
             causes.push(message!("it exceeds {others} more of the limits"));
         }
 
-        let statement = Message::of_causes(OF_INPUT, causes).with_nothing_sent();
-        let detail = message!("{statement}; hint: check the input, or allow this{hint}");
+        let statement = Message::of_causes(OF_INPUT, causes);
+        let detail =
+            message!("{statement}; nothing was sent; hint: check the input, or allow this{hint}");
         let settings = violations.iter().map(|violation| violation.setting);
         Some(settings.fold(Fault::new(FaultKind::Rejected, detail), Fault::about))
     }

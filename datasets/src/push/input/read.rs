@@ -228,7 +228,7 @@ impl<'a> Input<'a> {
 
         match sources {
             [only] => Setting::AcceptPage.after(message!(
-                "{NAME_ALL}; hint: if it is an OGC API, {}\nhint: {ACCEPT}",
+                "{NAME_ALL}; hint: if it is an OGC API, {}; hint: {ACCEPT}",
                 advice_for_pages(&only.name)
             )),
             _ => Setting::AcceptPage.after(message!("{NAME_ALL}; hint: {ACCEPT}")),
@@ -244,7 +244,7 @@ impl<'a> Input<'a> {
             let advice = reader
                 .notes
                 .advice_for_pages()
-                .unwrap_or_else(|| self.advice_for_collections(reader).into());
+                .unwrap_or_else(|| self.advice_for_collections(reader));
             return Err(Fault::malformed(message!(
                 "cannot push the input: {cause}; hint: {advice}"
             )));

@@ -66,7 +66,7 @@ pub(crate) fn box_of(
     geometry: &[u8],
     table: &ReleasedTable,
     options: &MeasureOptions,
-) -> Result<Option<[f32; 4]>, String> {
+) -> Result<Option<[f32; 4]>, Message> {
     let Some(planar @ [west, south, east, north]) = wkb::bounds(geometry).flatten() else {
         return Ok(None);
     };
@@ -101,7 +101,7 @@ pub(crate) fn box_of(
     // The tangents of an arc at the edge of its CRS can lie outside the valid area.
     let extent = match around.map(|around| measure_wkb(&around, options)) {
         Some(Ok(extent)) => extent,
-        _ => measure_wkb(&straight, options).map_err(|error| error.problem)?,
+        _ => measure_wkb(&straight, options).map_err(|error| Message::of_scan(&error, ""))?,
     };
     Ok(extent.map(|extent| widened(extent.bbox.to_array())))
 }

@@ -73,7 +73,7 @@ impl RowFitter {
     }
 
     pub(crate) fn box_of(&self, wkb: &[u8]) -> Result<Option<[f32; 4]>, Message> {
-        box_of(wkb, &self.table, &self.options).map_err(Message::from)
+        box_of(wkb, &self.table, &self.options)
     }
 
     /// Returns rows with their columns and boxes. One with a claim keeps its box.

@@ -44,7 +44,8 @@ impl From<RowProblem> for Fault {
     fn from(problem: RowProblem) -> Self {
         match problem {
             RowProblem::Row(problem) => Self::malformed(message!(
-                "cannot push the input: a feature is faulty: {problem}"
+                "cannot push the input: a feature is faulty: {}",
+                *problem
             )),
             RowProblem::Other(fault) => fault,
         }

@@ -235,7 +235,7 @@ impl EarlierRecords {
                 .iter()
                 .find(|name| earlier_rows.is_geometry(row, name))
             {
-                return Ok(Some(Err(lacking_column(name).into())));
+                return Ok(Some(Err(lacking_column(name))));
             }
             // The conversion checks a named column.
             let is_absent =

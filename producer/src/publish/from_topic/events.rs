@@ -412,9 +412,10 @@ fn check_feature_id(id: &str) -> Result<(), ConversionError> {
 fn unreadable(fault: &Fault) -> Message {
     let detail = &fault.message;
     // The Kafka client names the property only in its words.
-    if detail
-        .foreign_words()
-        .any(|words| words.contains("receive.message.max.bytes"))
+    if fault.kind == FaultKind::TooLarge
+        || detail
+            .foreign_words()
+            .any(|words| words.contains("receive.message.max.bytes"))
     {
         message!(
             "{detail}; hint: set this Kafka property to three times the size of the largest record, and send the features again"

@@ -154,7 +154,7 @@ impl CandidateHeader<'_> {
             ([], None) => match self.geojson_columns()[..] {
                 [] => Ok(None),
                 [only] => Ok(Some((GeometrySource::Text(only), None))),
-                ref several => Err(self.ambiguity(several).into()),
+                ref several => Err(self.ambiguity(several)),
             },
             ([], Some((best, others))) => self.point(best, others),
             (&[text], best) => {
@@ -167,14 +167,14 @@ impl CandidateHeader<'_> {
                 });
                 Ok(Some((GeometrySource::Text(text), warning)))
             }
-            (several, _) => Err(self.ambiguity(several).into()),
+            (several, _) => Err(self.ambiguity(several)),
         }
     }
 
     /// Returns the point in the `best` columns, if they are one for each axis.
     fn point(&self, best: &AxisColumns, others: &[AxisColumns]) -> Result<FoundGeometry, Message> {
         let (&[x], &[y]) = (&best[0][..], &best[1][..]) else {
-            return Err(self.ambiguity(&best.concat()).into());
+            return Err(self.ambiguity(&best.concat()));
         };
 
         let others: Vec<_> = others

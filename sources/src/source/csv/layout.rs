@@ -80,7 +80,7 @@ impl CsvLayout {
             && error.error_len().is_some()
         {
             let line = memchr::memchr_iter(b'\n', &start[..error.valid_up_to()]).count();
-            return Err(not_utf8(line as u64 + 1).into());
+            return Err(not_utf8(line as u64 + 1));
         }
 
         let samples = CsvSample::for_each_separator(&start);
@@ -98,7 +98,7 @@ impl CsvLayout {
         {
             return Ok(layout);
         }
-        Err(missing_geometry_error(&samples, &options.geometry_columns).into())
+        Err(missing_geometry_error(&samples, &options.geometry_columns))
     }
 
     fn width(&self) -> usize {

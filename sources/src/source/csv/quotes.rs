@@ -69,7 +69,7 @@ impl QuoteCheck {
                 // A value of several lines that goes on after its closing quote shows a stray
                 // quote, which has swallowed rows.
                 (AfterQuote, Unquoted) if *byte != b' ' && self.line > self.opening_line => {
-                    return Err(self.problem().into());
+                    return Err(self.problem());
                 }
                 _ => {}
             }
@@ -81,7 +81,7 @@ impl QuoteCheck {
         }
 
         if bytes.is_empty() && self.state == Quoted {
-            return Err(self.problem().into());
+            return Err(self.problem());
         }
         Ok(())
     }

@@ -202,7 +202,7 @@ impl<'a> RowDownload<'a> {
 
         let blame_row = |fault: Fault| {
             let advice = query.advice_for(id);
-            fault.adding(&message!("it fails for the object id {id}; hint: {advice}"))
+            fault.adding(message!("it fails for the object id {id}; hint: {advice}"))
         };
         self.page_size.failed(1);
         self.failures.row_failures += 1;

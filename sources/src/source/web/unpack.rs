@@ -200,7 +200,7 @@ pub(super) fn with_download_hint(input: &WebInput, refusal: impl ToMessage) -> M
         Some(_) => "ADDRESS".to_owned(),
         None => shell_word(without_secrets(input.address()).as_ref()),
     };
-    message!("{refusal}\nhint: where FILE is a download of it:\n  curl -fL -o FILE {address}")
+    message!("{refusal}; hint: where FILE is a download of it:\n  curl -fL -o FILE {address}")
 }
 
 fn unpack_error(input: &WebInput, error: &io::Error) -> Fault {
