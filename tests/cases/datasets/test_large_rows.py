@@ -70,8 +70,9 @@ def test_a_geometry_that_changed_between_two_pulls_is_downloaded(dataset, file):
 
 
 @pytest.mark.parametrize("place", [["--store=store", "--topic=features"], ["--local=local"]], ids=["store", "topic"])
-def test_a_point_with_200_mb_of_text_arrives(program, file, place):
-    text = random.Random(1).randbytes(1000).hex() * 100_000
+@pytest.mark.parametrize("megabytes", [4, 200], ids=["small", "at_full_size"])
+def test_a_point_with_a_very_long_text_arrives(program, file, place, megabytes):
+    text = random.Random(1).randbytes(1000).hex() * 500 * megabytes
     point = '{"type":"Feature","id":%d,"properties":{"text":"%s"},"geometry":{"type":"Point","coordinates":[%d,47]}}\n'
     Path("points.geojsonl").write_text(point % (1, text, 8) + point % (2, "short", 20))
     expected = hashlib.sha256(text.encode()).digest()

@@ -15,7 +15,7 @@ import pytest
 import shapely
 
 from copies import GeoPackage
-from guides import ROOT, SCHEDULE, blocks, shell
+from guides import MANUAL, SCHEDULE, blocks, shell
 from nginx import nginx
 from portal import Portal, tree
 from program import PATIENCE, wait_until
@@ -40,6 +40,34 @@ def test_offices_get_a_new_name_over_https(program):
         with client.open(f"{url}/releases/countries/latest.json", timeout=PATIENCE) as pointer:
             assert pointer.headers["Cache-Control"] == "no-cache"
 
+    for file, name in [("vaduz.gpkg", "Fürstentum Liechtenstein"), ("iceland.gpkg", "Iceland")]:
+        assert list(GeoPackage(file).read("countries").by("name")) == [name]
+
+
+def test_offices_get_their_names_back_after_a_bad_night(program):
+    push = "geoclaim push --store store --dataset countries --max-delete 10percent"
+    commands = f"""
+        cp cli/sample/features.geojson nightly.geojson
+        {push} nightly.geojson
+        geoclaim pull store/releases/countries/ vaduz.gpkg --aoi=5,45,11,48
+        geoclaim pull store/releases/countries/ iceland.gpkg --aoi=-25,63,-13,67
+        sed -i 's/"name":"Liechtenstein"/"name":"Fürstentum Liechtenstein"/' nightly.geojson
+        {push} nightly.geojson
+        sed '10,40d' nightly.geojson > broken.geojson
+        {push} broken.geojson || echo "refused with status $?"
+        sed 's/"name":"[^"]*"/"name":"n.a."/' nightly.geojson > broken.geojson
+        {push} broken.geojson
+        geoclaim pull vaduz.gpkg
+        geoclaim diff store/releases/countries/
+        geoclaim rollback 2 --store store --dataset countries
+        for copy in vaduz.gpkg iceland.gpkg; do geoclaim pull $copy; geoclaim verify $copy; done
+    """
+
+    printed = shell(program, commands)
+
+    assert "release 2 to release 3: 0 added, 74 changed, 0 deleted\n  74 name\n" in printed
+    assert "refused with status 1" in printed
+    assert printed.count("compared with release 4") == 2, printed
     for file, name in [("vaduz.gpkg", "Fürstentum Liechtenstein"), ("iceland.gpkg", "Iceland")]:
         assert list(GeoPackage(file).read("countries").by("name")) == [name]
 
@@ -101,7 +129,7 @@ def test_each_week_reports_its_changes_once(program):
     with Portal() as portal:
         commands = [it.replace("https://example.org", portal.origin) for it in blocks("datasets/web-service.md", "sh")]
         first, script, week, look_back, _ = commands
-        shell(program, first + script.replace("PATH/TO/CLONE", str(ROOT)))
+        shell(program, first + script.replace("PATH/TO/CLONE", str(MANUAL)))
         weekly = Path("weekly.sh")
         weekly.write_text(weekly.read_text().replace("https://example.org", portal.origin))
         portal.features[0]["attributes"]["name"] = "The old oak"
@@ -190,7 +218,7 @@ def test_each_scheduler_calls_the_script_and_an_ordinary_night_is_silent(program
     here = lambda command: command.replace("/srv", str(program.folder))  # noqa: E731
     push, pull = re.findall(r"^\d+ \d+ \* \* \* (.*)", *blocks(SCHEDULE, "crontab"), re.MULTILINE)
     [service] = re.findall(r"ExecStart=(.*)", "".join(blocks(SCHEDULE, "ini")))
-    [step] = re.findall(r"run: \./(.*)", (ROOT / "examples/github-workflow.yml").read_text("utf-8"))
+    [step] = re.findall(r"run: \./(.*)", (MANUAL / "examples/github-workflow.yml").read_text("utf-8"))
     step = "gis/" + step.replace("https://example.org", "gis").replace("s3://gis/data", "store")
     shell(program, here(push))
     program.pull("store/releases/parcels/", "gis/north.gpkg")

@@ -190,7 +190,8 @@ def random_shapes(seed, spelling, count):
     return {f"{spelling} {number}": random.choice(makers)(random) for number in range(count)}
 
 
-def test_random_shapes_agree_with_an_independent_cut_in_batches_of_both_sizes(program, copy):
+@pytest.mark.parametrize("polar_shapes", [2, 20], ids=["small", "at_full_size"])
+def test_random_shapes_agree_with_an_independent_cut_in_batches_of_both_sizes(program, copy, polar_shapes):
     large_batch, load = ([WORLD, f"--layer={name}", f"--group={name}"] for name in ["large_batch", "loaded"])
     publish(program, {"first": shapely.Point(0, 0)})
     consume(program, copy)
@@ -198,7 +199,7 @@ def test_random_shapes_agree_with_an_independent_cut_in_batches_of_both_sizes(pr
 
     expected, written = {}, {}
     for spelling, (options, _) in SPELLINGS.items():
-        pairs = random_shapes(0, spelling, 20 if spelling in ("polar", "wide") else SMALL_BATCH)
+        pairs = random_shapes(0, spelling, {"polar": polar_shapes, "wide": 20}.get(spelling, SMALL_BATCH))
         written |= {name: shape for name, (shape, _) in pairs.items()}
         expected |= {name: shape for name, (_, shape) in pairs.items()}
         publish(program, {name: written[name] for name in pairs}, *options)

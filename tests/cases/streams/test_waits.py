@@ -90,7 +90,8 @@ def test_the_broker_collects_records_only_for_a_reader_of_the_whole_world(progra
         assert proxy.has_collected == (name == "world"), name
 
 
-def test_a_router_sends_a_backlog_of_100_000_positions_in_six_transactions(program):
+@pytest.mark.parametrize("count", [10_000, 100_000], ids=["small", "at_full_size"])
+def test_a_router_sends_a_backlog_of_positions_in_six_transactions(program, count):
     world = RoutedTopic(program, AREAS)
     world.store.mkdir()
     world.publish([feature("pole", shapely.Point(0, -89))], "--create-topic")
@@ -100,7 +101,7 @@ def test_a_router_sends_a_backlog_of_100_000_positions_in_six_transactions(progr
         vehicle = number % 1_100
         return places[vehicle % len(places)] | {"feature_id": f"v{vehicle}", "event_id": f"e{number}"}
 
-    positions = [position(number) for number in range(100_000)]
+    positions = [position(number) for number in range(count)]
     # The pause must not cost the router its partitions.
     options = ["-Xsession.timeout.ms=600000", "-Xmax.poll.interval.ms=600000", "-Xtransaction.timeout.ms=600000"]
     with CommitProxy(world.brokers) as proxy, program.start(*world.router(), proxy.option, *options) as router:
