@@ -32,7 +32,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [full-sizes, long-tests, builds, windows]
+        part: [slow-tests, full-sizes, long-tests, builds, windows]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container: { image: "rust:bookworm", options: --init --shm-size 2g }

@@ -14,6 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         script:
+          - .ci/release slow-tests
           - tests/long/brokers
           - tests/long/crash-matrix
           - tests/long/epsg-codes check
