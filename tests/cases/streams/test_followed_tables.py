@@ -201,6 +201,18 @@ def test_a_rejected_row_keeps_its_last_form_blocks_no_deletion_and_is_reported_o
         assert FAILED_ROUND not in follower.log
 
 
+def test_a_row_is_rejected_if_only_the_escapes_of_json_make_it_too_large(program):
+    zones = Zones()
+    zones.add(1, 2)
+    with stream(program, zones, "--max-body=1MiB") as (follower, handler):
+        before = zones.region()
+
+        zones.execute("UPDATE zones SET name = CASE id WHEN 1 THEN repeat(chr(34), 900000) ELSE 'second' END")
+
+        handler.wait_for(zones.region() | {"1": before["1"]}, follower)
+        wait_until(lambda: follower.gauge("rejected_rows") == 1)
+
+
 @pytest.mark.parametrize("geometry", [spot(), disc()], ids=["inline", "stored"])
 def test_a_value_that_returns_to_an_earlier_one_is_sent(program, geometry):
     zones = Zones()
