@@ -14,7 +14,7 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// Last time that RFC 3339 can express: 9999-12-31T23:59:59.999Z.
 const LATEST_MS: i64 = 253_402_300_799_999;
 
-/// Number by which tests divide long waits.
+/// Number by which tests divide long pauses and long lists. Never divide a lease by it.
 pub static TEST_SPEED: std::sync::LazyLock<u32> = std::sync::LazyLock::new(|| {
     let text = std::env::var("GEOCLAIM_TEST_SPEED").unwrap_or_default();
     text.parse().unwrap_or(1).max(1)

@@ -56,9 +56,7 @@ fn every_command_option_and_value_is_accepted() {
 
     let lost: Vec<_> = lines
         .iter()
-        // The upgrade step from 0.1.5: "write `min` or `mo` instead of `m`".
-        .map(|line| line.replace("--keep-releases=1m", "--keep-releases=1min"))
-        .filter_map(|line| refusal(&mut program, &line))
+        .filter_map(|line| refusal(&mut program, line))
         .collect();
     assert!(
         lost.is_empty(),

@@ -14,7 +14,10 @@ mod request;
 use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use geoclaim_common::{Fault, FaultKind, Setting, clock::Stopwatch};
+use geoclaim_common::{
+    Fault, FaultKind, Setting,
+    clock::{Stopwatch, TEST_SPEED},
+};
 use geoclaim_geometry::geojson::BodyCrs;
 use geoclaim_producer::{PublishSettings, publish::feed::FeedContent};
 use http_body_util::{BodyExt as _, Full};
@@ -188,7 +191,7 @@ impl FeedService {
             Ok::<_, Infallible>(self.respond(request).await)
         });
         let idle_time = self.timeout.saturating_mul(3);
-        let idle_time = idle_time.clamp(SHORTEST_IDLE, LONGEST_IDLE);
+        let idle_time = idle_time.clamp(SHORTEST_IDLE / *TEST_SPEED, LONGEST_IDLE);
         let mut connection = pin!(
             http1::Builder::new()
                 .timer(TokioTimer::new())

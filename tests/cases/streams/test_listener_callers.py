@@ -102,8 +102,10 @@ def test_a_request_that_its_caller_has_given_up_does_not_follow_the_next_change(
     assert table_of(program, LOCAL) == by_id(*map(point, names))
 
 
-def test_at_full_size_an_idle_connection_outlasts_a_load_balancer_and_is_then_cut_off(program):
+@pytest.mark.parametrize("divisor", [10, 1], ids=["small", "at_full_size"])
+def test_an_idle_connection_outlasts_a_load_balancer_and_is_then_cut_off(program, divisor):
     """So is a caller that reads no answers. They share a test, because each takes more than a minute."""
+    program.env["GEOCLAIM_TEST_SPEED"] = str(divisor)
 
     def ask_for_ever(caller):
         while True:
@@ -118,7 +120,7 @@ def test_at_full_size_an_idle_connection_outlasts_a_load_balancer_and_is_then_cu
 
         for call in [used, idle, half]:
             call.wait_for_close()
-            assert time.monotonic() - start > 65
+            assert time.monotonic() - start > 65 / divisor
         with pytest.raises(ConnectionError):
             asking.result()
 

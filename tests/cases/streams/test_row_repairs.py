@@ -314,9 +314,10 @@ def test_a_table_of_a_template_is_repaired_by_its_topic_and_its_group(program, s
     assert service.table == source
 
 
-def test_at_full_size_an_emptied_table_is_delivered_in_lists_of_100_000_features(program):
-    program.env["GEOCLAIM_TEST_SPEED"] = "60"
-    count = 100_500
+@pytest.mark.parametrize("divisor", [100, 1], ids=["small", "at_full_size"])
+def test_an_emptied_table_is_delivered_in_lists_of_100_000_features(program, divisor):
+    program.env["GEOCLAIM_TEST_SPEED"] = str(divisor)
+    listed, count = 100_000 // divisor, 100_500 // divisor
     Path("source.csv").write_text("id,lon,lat\n" + "".join(f"{row},1,1\n" for row in range(count)))
     program.run("publish", "source.csv", "--local=feed")
     program.run("consume", "--sink=stdout:", "--until-end", *LOCAL)
@@ -324,12 +325,12 @@ def test_at_full_size_an_emptied_table_is_delivered_in_lists_of_100_000_features
     repair = ["verify", "--rows=dump.csv", *LOCAL, "--repair", "--report=json"]
 
     program.run(*repair, code=1)
-    assert sum(len(json.loads(text).get("failed", [])) for text in checkpoints().values()) == 100_000
+    assert sum(len(json.loads(text).get("failed", [])) for text in checkpoints().values()) == listed
 
     with program.start("consume", "--sink=stdout:", *LOCAL) as member:
-        wait_until(lambda: member.output(0).count("\n") == 100_000, 1)
+        wait_until(lambda: member.output(0).count("\n") == listed, 1)
         [report] = program.run(*repair, code=1).reports
-        delivered = [json.loads(line)["id"] for line in member.output(0).splitlines()[100_000:]]
+        delivered = [json.loads(line)["id"] for line in member.output(0).splitlines()[listed:]]
 
     assert (report["repaired"], report["pending"]) == (count, 0)
     assert sorted(map(int, delivered)) == list(range(count))

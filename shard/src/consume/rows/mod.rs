@@ -18,6 +18,7 @@ use std::{
 
 use geoclaim_common::{
     Clock as _, Fault, FaultKind, Setting,
+    clock::TEST_SPEED,
     clock::{Stopwatch, SystemClock},
     values::without_last_zeros,
 };
@@ -196,7 +197,9 @@ fn deliver(
     worker.count_to(report.pending);
     let mut ids = findings.wrong()?.map(|finding| Ok(finding?.id));
     while report.pending > 0 {
-        let list = ids.by_ref().take(LISTED_FEATURES);
+        let list = ids
+            .by_ref()
+            .take(LISTED_FEATURES.div_ceil(*TEST_SPEED as usize));
         let list = list.collect::<Result<Vec<_>, Fault>>()?;
         let delivered = repair.deliver(&list, worker)?;
         worker.count_many(delivered)?;
