@@ -14,7 +14,7 @@ jobs:
       fail-fast: false
       matrix:
         script:
-          - .ci/release slow-tests
+          - rm -f .ci/passed && .ci/release slow-tests
           - tests/long/brokers
           - tests/long/crash-matrix
           - tests/long/epsg-codes check

@@ -11,6 +11,8 @@ PYTHON = CACHE / "venv/bin/python"
 # Each folder of cases, by the subject with which their names begin.
 FOLDERS = {subject: ROOT / "tests/cases" / subject for subject in ["datasets", "docs", "input", "streams"]}
 FOLDERS["python"] = ROOT / "python/tests"
+# A load test has this in its name or in its parameters.
+FULL_SIZE = "at_full_size"
 
 
 @dataclass(frozen=True)
@@ -41,7 +43,8 @@ def files(filters: list[str]) -> list[Path]:
         source = file.read_text("utf-8")
         names = [name_of(file, case) for case in re.findall(r"def (test_\w+)", source)]
         starts = [text.partition("[")[0] for text in filters]
-        if not filters or any(start in name for start in starts for name in names):
+        has_load_test = FULL_SIZE in filters and FULL_SIZE in source
+        if not filters or has_load_test or any(start in name for start in starts for name in names):
             chosen.append(file)
     return chosen
 
@@ -67,5 +70,5 @@ def command(lane: Lane, python: Path, options: list[str], chosen: list[Path]) ->
         modules.append(ROOT / "tests/cases/support")
         plugins += ["-p", "support.fixtures"]
     start = ["env", f"PYTHONPATH={':'.join(map(str, modules))}", "nice", "-n", str(lane.niceness), str(python), "-m", "pytest"]
-    settings = ["-q", "--tb=short", "--dist=loadgroup", "-o", "tmp_path_retention_policy=none", "-m", lane.marks]
-    return [*start, *plugins, *settings, *options, *map(str, chosen)]
+    settings = ["-q", "--tb=short", "--dist=loadgroup", "--max-worker-restart=0", "-o", "tmp_path_retention_policy=none"]
+    return [*start, *plugins, *settings, "-m", lane.marks, *options, *map(str, chosen)]

@@ -1,13 +1,14 @@
 """Plugin of pytest: chooses the cases as `tests/run` asks, provides their components, and records their results."""
 
 import os
+import threading
 import time
 from collections.abc import Generator, Iterator
 
 import pytest
 
 from . import components
-from .cases import name_of
+from .cases import FULL_SIZE, name_of
 from .results import Result
 
 OUTCOME = pytest.StashKey[str]()
@@ -39,7 +40,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if config.getoption("--exact"):
             return name in filters
         # `tests/run` has chosen the files without knowing the parameters, so those count only after a bracket.
-        matches = not filters or any(text in (name if "[" in text else name.partition("[")[0]) for text in filters)
+        matches = not filters or any(
+            text in (name if "[" in text or text == FULL_SIZE else name.partition("[")[0]) for text in filters
+        )
         return matches and not any(text in name for text in config.getoption("--skip"))
 
     items[:] = [item for item in items if is_chosen(name_of(item.path, item.name))]
@@ -53,6 +56,13 @@ def pytest_collectreport(report: pytest.CollectReport) -> None:
     # A file that cannot be imported has no failed case, so the repeats of other cases could otherwise pass the run.
     if report.failed:
         record(Result("unfinished", 0, 0, report.nodeid))
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(error: object) -> None:
+    # The other cases of a dead worker may never begin, so no repeat may pass the run.
+    if error:
+        record(Result("unfinished", 0, 0, "a worker of pytest"))
 
 
 @pytest.fixture(autouse=True, scope="module")
@@ -80,7 +90,12 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
     record(Result("unfinished", 0, 0, name))
     item.stash[OUTCOME] = "passed"
     start, used = time.monotonic(), sum(os.times()[:4])
+    # pytest-timeout raises its error only once, so the cleaning up after it can still hang.
+    last_resort = threading.Timer((item.config.getoption("timeout") or threading.TIMEOUT_MAX / 2) + 120, os._exit, [1])
+    last_resort.daemon = True
+    last_resort.start()
     ended = yield
+    last_resort.cancel()
     os.environ.clear()
     os.environ.update(environment)
     record(Result(item.stash[OUTCOME], time.monotonic() - start, sum(os.times()[:4]) - used, name))
@@ -90,7 +105,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, object]:
     report = yield
-    if item.stash[OUTCOME] == "passed":
+    if not report.passed and item.stash[OUTCOME] in ("passed", "skipped"):
         is_late = call.excinfo is not None and "from pytest-timeout" in str(call.excinfo.value)
         item.stash[OUTCOME] = "timed-out" if is_late else report.outcome
     return report

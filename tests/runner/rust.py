@@ -15,10 +15,11 @@ PROGRAMS = {
     "geoclaim-repository-tests": ("repository", "tests/repository"),
 }
 CORE = tomllib.loads((ROOT / ".config/nextest.toml").read_text("utf-8"))["profile"]["core"]["default-filter"]
+CORE_FILTERS = re.findall(r"test\((.*?)\)", CORE)
 
 
 def is_in_core(name_filter: str) -> bool:
-    return any(name in name_filter for name in re.findall(r"test\((.*?)\)", CORE))
+    return any(name in name_filter for name in CORE_FILTERS)
 
 
 def may_match(folder: Path, name_filter: str) -> bool:

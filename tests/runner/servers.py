@@ -61,11 +61,18 @@ def own(folder: Path, *, is_long: bool) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def kept() -> Iterator[None]:
-    """Sets TEST_SERVERS_PORT for servers that stay. They serve one run at a time, so a second one waits."""
+def lock_of_kept() -> Iterator[None]:
+    """The kept servers serve one run at a time, so a second one waits."""
     KEPT.mkdir(parents=True, exist_ok=True)
     with (KEPT / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+@contextlib.contextmanager
+def kept() -> Iterator[None]:
+    """Sets TEST_SERVERS_PORT for servers that stay."""
+    with lock_of_kept():
         start(KEPT, is_long=False)
         empty()
         yield

@@ -38,6 +38,8 @@ impl Leftovers {
         if let Some(broker) = &addresses.broker {
             topics.extend(wire::topics(broker, None)?.into_keys());
             groups = wire::groups(broker)?;
+            // A later test can use the default group again.
+            groups.retain(|group| group != "geoclaim");
         }
         let mut databases = Vec::new();
         if let Some(url) = &addresses.postgres {
