@@ -1,12 +1,10 @@
 //! Settings that an error or a notice asks the caller to change.
 //!
 //! Each front end has its own names for them: a method in Rust, an option on the command line. A
-//! sentence therefore never contains such a name. A [`Message`] keeps its settings as values, and
+//! sentence therefore never contains such a name. A message keeps its settings as values, and
 //! their names follow its text, as in ``raise the limit (setting `body_bytes`)``.
 
 use parking_lot::RwLock;
-
-use crate::{Message, ToMessage};
 
 /// Defines [`Setting`] from its variants and their names.
 macro_rules! settings {
@@ -196,12 +194,6 @@ type SettingNames = fn(Setting) -> Option<String>;
 static FRONT_END: RwLock<Option<SettingNames>> = RwLock::new(None);
 
 impl Setting {
-    /// Returns the message with this setting, after those that it names already.
-    #[must_use]
-    pub fn after(self, message: impl ToMessage) -> Message {
-        message.to_message().about(self)
-    }
-
     /// Lets all texts of this process name the settings as a front end does, also those of its log.
     #[doc(hidden)]
     pub fn show_names_of(front_end: SettingNames) {

@@ -4,7 +4,7 @@
 //! settings apart until a front end prints it, so no code has to search or edit a text. It also
 //! knows which words are geoclaim's own, and which are values of a user or a server.
 
-mod parts;
+mod arguments;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::Setting;
 
 #[doc(hidden)]
-pub use parts::{Argument, MessagePart, TextArgument};
+pub use arguments::{Argument, TextArgument};
 
 /// Outcome of a refused input. It follows the last cause.
 const NOTHING_SENT: &str = "nothing was sent";
@@ -66,6 +66,29 @@ pub struct MessageHint {
     pub advice: Phrase,
     /// Command to copy.
     pub command: Option<Phrase>,
+}
+
+/// A piece of a template, or the value of one of its arguments.
+#[doc(hidden)]
+pub enum MessagePart {
+    /// Words of the template.
+    Words(&'static str),
+    /// The text of an argument.
+    Value(String),
+    /// An argument that is a part of another message.
+    Phrase(Phrase),
+    /// An argument that has a message of its own.
+    Message(Message),
+    /// The first one ends the action.
+    Colon,
+    /// Begins another cause.
+    FurtherCause,
+    /// Says that the failure has left the topic or the dataset as it was.
+    NothingSent,
+    /// Begins a hint.
+    Hint,
+    /// Begins the command of a hint.
+    Command,
 }
 
 impl Message {
@@ -296,6 +319,14 @@ impl MessageContent {
         if !self.settings.contains(&setting) {
             self.settings.push(setting);
         }
+    }
+}
+
+impl Setting {
+    /// Returns the message with this setting, after those that it names already.
+    #[must_use]
+    pub fn after(self, message: impl ToMessage) -> Message {
+        message.to_message().about(self)
     }
 }
 

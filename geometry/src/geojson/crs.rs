@@ -87,7 +87,7 @@ pub fn check_crs(body: &[u8], value: Range<usize>, expected: BodyCrs) -> Result<
         }
         BodyCrs::Wgs84 if !is_wgs84(&name) => {
             let problem = format!("crs {:?} is not WGS 84", shortened(&name));
-            let remedy = ScanRemedy::DeclareCrs(name.parse().ok());
+            let remedy = ScanRemedy::DeclareCrs(name.parse().ok().map(|Epsg(code)| code));
             Err(ScanError::new(start, problem).with_remedy(remedy))
         }
         _ => Ok(()),

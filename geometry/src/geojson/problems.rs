@@ -1,6 +1,6 @@
 //! Problems of a body that a reader can explain better than the scanner.
 
-use super::{Epsg, ScanError};
+use super::ScanError;
 
 /// Why a body is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,8 +23,8 @@ pub enum ScanRemedy {
     DeclareProjection,
     /// The member `crs` has no name.
     IgnoreCrs,
-    /// The member `crs` names another CRS than WGS 84, with this code if it is understood.
-    DeclareCrs(Option<Epsg>),
+    /// The member `crs` names another CRS than WGS 84, with this EPSG code if it is understood.
+    DeclareCrs(Option<u16>),
 }
 
 impl ScanError {

@@ -16,7 +16,7 @@ use geoclaim_table::{
 use parquet::{errors::Result, file::metadata::FileMetaData};
 use serde_json::{Map, Value};
 
-use super::refusal;
+use super::errors::refusal;
 use super::{
     decoding::{Decoding, Leaves},
     exported::Restoration,

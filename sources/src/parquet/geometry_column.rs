@@ -20,8 +20,8 @@ use parquet::{
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::errors::refusal;
 use super::geoarrow::ArrowEncoding;
-use super::refusal;
 
 /// Names of a binary column that has the geometries if no metadata names one.
 const USUAL_NAMES: [&str; 4] = ["geometry", "geom", "wkb_geometry", "wkb"];

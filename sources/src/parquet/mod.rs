@@ -8,6 +8,7 @@
 
 mod columns;
 mod decoding;
+mod errors;
 mod exported;
 mod features;
 mod geoarrow;
@@ -44,6 +45,8 @@ use parquet::{
 };
 
 use columns::FileColumn;
+pub(crate) use errors::cause_of;
+use errors::refusal;
 use exported::Restoration;
 use geometry_column::GeometryColumn;
 use group::{DecodedRows, FileContext, GroupOutput, RowConversion};
@@ -451,23 +454,6 @@ fn damaged(error: ParquetError) -> ParquetError {
             cause_of(error)
         )),
     }
-}
-
-/// Returns the text of an error, without the name of its kind.
-pub(crate) fn cause_of(error: ParquetError) -> Message {
-    match error {
-        ParquetError::General(cause) | ParquetError::EOF(cause) => cause.into(),
-        ParquetError::External(cause) => match cause.downcast() {
-            Ok(message) => *message,
-            Err(cause) => cause.to_string().into(),
-        },
-        other => other.to_string().into(),
-    }
-}
-
-/// Returns an error that keeps its message until [`cause_of`] takes it.
-fn refusal(message: Message) -> ParquetError {
-    ParquetError::External(Box::new(message))
 }
 
 impl Read for ParquetFeatures {

@@ -1,4 +1,4 @@
-//! What the macro `message!` expands to.
+//! The arguments of the macro `message!`, and the values that have a message.
 
 use std::{borrow::Cow, fmt::Display, io};
 
@@ -7,30 +7,8 @@ use geoclaim_geometry::{
     wkb::WkbError,
 };
 
-use super::{Message, Phrase, ToMessage};
-use crate::{Fault, Setting};
-
-/// A piece of a template, or the value of one of its arguments.
-pub enum MessagePart {
-    /// Words of the template.
-    Words(&'static str),
-    /// The text of an argument.
-    Value(String),
-    /// An argument that is a part of another message.
-    Phrase(Phrase),
-    /// An argument that has a message of its own.
-    Message(Message),
-    /// The first one ends the action.
-    Colon,
-    /// Begins another cause.
-    FurtherCause,
-    /// Says that the failure has left the topic or the dataset as it was.
-    NothingSent,
-    /// Begins a hint.
-    Hint,
-    /// Begins the command of a hint.
-    Command,
-}
+use super::{Message, MessagePart, Phrase, ToMessage};
+use crate::Setting;
 
 /// An argument of the macro.
 ///
@@ -96,12 +74,13 @@ impl ToMessage for Cow<'_, str> {
 /// A reader of geoclaim can give its message through the traits of `std::io`.
 impl ToMessage for io::Error {
     fn to_message(&self) -> Message {
-        let inner = self.get_ref();
-        let message = inner.and_then(|inner| inner.downcast_ref::<Message>());
-        let of_fault = inner.and_then(|inner| Some(&inner.downcast_ref::<Fault>()?.message));
-        message
-            .or(of_fault)
-            .map_or_else(|| self.to_string().into(), Message::clone)
+        match self
+            .get_ref()
+            .and_then(|inner| inner.downcast_ref::<Message>())
+        {
+            Some(message) => message.clone(),
+            None => self.to_string().into(),
+        }
     }
 }
 
@@ -135,10 +114,10 @@ impl Message {
                 "{problem}{place}; hint: remove it, or ignore it if the coordinates are in WGS 84"
             )
             .about(Setting::IgnoreCrs),
-            Some(ScanRemedy::DeclareCrs(epsg)) => {
-                let system = epsg.map_or_else(|| "EPSG:n".to_owned(), |epsg| epsg.to_string());
+            Some(ScanRemedy::DeclareCrs(code)) => {
+                let code = code.map_or_else(|| "n".to_owned(), |code| code.to_string());
                 message!(
-                    "{problem}{place}; hint: declare {system} as the reference system, transform the body, or ignore the member if the coordinates are in WGS 84"
+                    "{problem}{place}; hint: declare EPSG:{code} as the reference system, transform the body, or ignore the member if the coordinates are in WGS 84"
                 )
                 .about(Setting::Crs)
                 .about(Setting::IgnoreCrs)
