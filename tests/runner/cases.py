@@ -25,7 +25,7 @@ class Lane:
 
 
 # Cases that only compute yield the processor to those with running jobs, whose leases would run out.
-COMPUTING = Lane("not jobs", workers=2, niceness=8)
+COMPUTING = Lane("not jobs", workers=2, niceness=6)
 RUNNING_JOBS = Lane("jobs", workers=4, niceness=3)
 MODULE = Lane("", workers=1, niceness=3)
 
