@@ -101,7 +101,7 @@ impl PublishedRetention {
             return Ok(None);
         };
         let announced: Self =
-            serde_json::from_slice(&text).map_err(|error| invalid(&error.to_string()))?;
+            serde_json::from_slice(&text).map_err(|error| invalid(error.to_string()))?;
         announced
             .timing
             .validate()
@@ -111,7 +111,7 @@ impl PublishedRetention {
         let boundary_seconds = announced.boundary.as_secs();
         let settle_seconds = announced.timing.settle_time.as_secs();
         if boundary_seconds < settle_seconds.saturating_mul(2).saturating_add(4) {
-            return Err(invalid(&format!(
+            return Err(invalid(format!(
                 "its boundary of {boundary_seconds} s is too short to rewrite a body in time"
             )));
         }

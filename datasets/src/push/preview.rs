@@ -167,7 +167,7 @@ fn sort_by_id(
         let rows = staged.read(batch)?;
         worker.count_many(rows.len() as u64)?;
         let typed = rows.conformed(&columns).map_err(|(row, unfit)| {
-            RowProblem::Row(batch.problem(row, rows.id(row), &unfit_problem(&columns, &unfit)))
+            RowProblem::Row(batch.problem(row, rows.id(row), unfit_problem(&columns, &unfit)))
         })?;
         sorter.push(typed)?;
     }

@@ -310,12 +310,12 @@ impl ConsumeJob {
             )
         } else if self.settings.ledger_retention.is_some() {
             refuse(
-                &format!("cannot use a retention of the ledger: {needs_state}"),
+                format!("cannot use a retention of the ledger: {needs_state}"),
                 Setting::LedgerRetention,
             )
         } else if self.options.on_left == OnLeft::Mark {
             refuse(
-                &format!("cannot mark features that leave: {needs_state}"),
+                format!("cannot mark features that leave: {needs_state}"),
                 Setting::OnLeft,
             )
         } else {

@@ -172,8 +172,8 @@ impl<R: io::Read> Reader<R> {
                 let start = self.window.available();
                 let start = &start[..start.len().min(START_BYTES)];
                 Err(match OtherFormat::of(start) {
-                    Some(format) => self.problem(&format.refusal(start, "FILE")),
-                    None => self.problem(&not_geojson::problem(start)),
+                    Some(format) => self.problem(format.refusal(start, "FILE")),
+                    None => self.problem(not_geojson::problem(start)),
                 })
             }
             None => Err(empty(self.place())),

@@ -208,7 +208,7 @@ impl<'a> LayerQuery<'a> {
     pub(super) fn row_error(&self, id: i64, cause: &str) -> Fault {
         let cause = format!("object id {id}: {cause}");
         let fault = self.service.input.fault(FaultKind::Malformed, cause);
-        fault.advising(&self.advice_for(id))
+        fault.advising(self.advice_for(id))
     }
 
     /// Returns the error for a failed write to the temporary GeoPackage.

@@ -113,7 +113,7 @@ fn refusal_of_format(input: &WebInput, path: &Path, start: &[u8]) -> Option<Mess
             "{}, and use the address of the data itself; a login page needs a token in the address, or a password in ~/.netrc",
             format.refusal(start, "FILE")
         )),
-        (Remedy::Command(_), _) => Some(with_download_hint(input, &format.refusal(start, "FILE"))),
+        (Remedy::Command(_), _) => Some(with_download_hint(input, format.refusal(start, "FILE"))),
         (_, name @ ("Shapefile" | "MapInfo file")) => Some(message!(
             "it is one of the several files of a {name}; hint: use the address of a ZIP archive that has them all"
         )),
