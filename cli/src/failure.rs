@@ -30,6 +30,7 @@ pub(crate) fn option(setting: Setting) -> String {
         Setting::Topic if is_of_datasets() => "--dataset",
         Setting::IdRule => "--id-property NAME or --id content",
         Setting::LongEdges => "--long-edges cross",
+        Setting::SuspectEdges => "--long-edges suspect",
         Setting::IgnoreCrs => "--ignore-crs",
         Setting::ToCrs => "--to-crs source",
         Setting::Within => "--bbox",

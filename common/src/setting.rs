@@ -183,6 +183,8 @@ settings! {
     AreaFilter = "parse_areas_where",
     /// Whether an edge over 180 degrees of longitude crosses the antimeridian.
     LongEdges = "LongEdges::Cross",
+    /// Whether such an edge stays as it is written.
+    SuspectEdges = "LongEdges::Suspect",
     /// Property with the version of a feature.
     VersionProperty = "version_property",
 }

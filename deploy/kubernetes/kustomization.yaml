@@ -32,4 +32,4 @@ configMapGenerator:
 images:
   - name: geoclaim
     newName: registry.example.com/geoclaim
-    newTag: "0.2.0"
+    newTag: "0.3.0"

@@ -1,7 +1,7 @@
 asyncapi: 3.0.0
 info:
   title: Changes of map features
-  version: 0.2.0
+  version: 0.3.0
   description: Topic of geoclaim. Consumers filter its envelopes by area, and fetch only the large features that they need.
 defaultContentType: application/json
 servers:

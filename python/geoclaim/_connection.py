@@ -377,7 +377,7 @@ class Connection:
         ignore_crs: bool = False,
         unit: Literal["feature", "body"] = "feature",
         strict: bool = False,
-        long_edges: Literal["suspect", "cross"] = "suspect",
+        long_edges: Literal["auto", "reject", "suspect", "cross"] = "auto",
         max_body: int | None = None,
         inline_limit: int | None = None,
         envelope: Literal["geoclaim", "cloudevents"] = "geoclaim",
@@ -417,7 +417,7 @@ class Connection:
             message: Text that describes the release.
             date: Date of the release, to import an archive. A time needs a zone. Dates must not decrease.
             max_delete: Refuse a release that deletes more features than this: a number, or a percentage such as `"10%"`.
-                A lost geometry counts as a deletion. Default: 10%, or 10 features up to half of all.
+                A lost geometry counts as a deletion. Default: as for `publish`.
             max_change: Refuse a release that adds, changes and deletes more features than this.
             table_max_delete: Limits that some tables have instead of `max_delete`, such as `{"works": "100%"}`.
             table_max_change: The same for `max_change`.
@@ -432,7 +432,7 @@ class Connection:
             ignore_crs: Ignore the CRS that the data declares.
             unit: With `"body"`, a whole GeoJSON document is one feature.
             strict: Reject rings that are open or too short, and lines with one position.
-            long_edges: With `"cross"`, an edge of more than 180 degrees of longitude crosses the antimeridian.
+            long_edges: How to read an edge of more than 180 degrees of longitude, as for `publish`.
             max_body: Size of the largest feature, in bytes.
             inline_limit: Size of the largest record of a topic that contains its body, in bytes.
             envelope: Format of the envelopes in a topic.
@@ -721,11 +721,12 @@ class Connection:
         version_property: str | None = None,
         time_property: str | None = None,
         patches: bool = False,
-        long_edges: Literal["reject", "suspect", "cross"] = "reject",
+        long_edges: Literal["auto", "reject", "suspect", "cross"] = "auto",
         writer: str | None = None,
         tables: Iterable[str] | None = None,
         input_schema: str | None = None,
         table_max_delete: Mapping[str, int | str] | None = None,
+        allow_schema_change: bool = False,
     ) -> Published:
         """Publishes features. With a local topic or `delete_missing`, only changes are sent.
 
@@ -739,7 +740,7 @@ class Connection:
                 A frame that was read keeps its ids.
             delete_missing: Declare that `data` is the whole topic, and delete the features that it does not have.
             max_delete: Send nothing if more features than this are missing or have lost their geometry: a number, or a
-                percentage such as `"10%"`. Default: 10 % or ten features, whichever is more, but at most half.
+                percentage such as `"10%"`. Default: ten, or a tenth; a table of a database may also replace half of its rows.
             create_topic: Create a Kafka topic that does not exist.
             partitions: Number of partitions of such a topic.
             resend: Also send unchanged features.
@@ -765,7 +766,8 @@ class Connection:
             patches: Also store a patch from the previous version of a large feature. A consumer with a cache then downloads
                 only the patch.
             long_edges: With `"cross"`, an edge of more than 180 degrees of longitude crosses the antimeridian. With
-                `"suspect"`, every area at its latitudes gets the feature. By default, such a feature is rejected.
+                `"suspect"`, every area at its latitudes gets the feature. By default, a PostGIS `geometry` is suspect,
+                and any other such feature is rejected.
             writer: Name of this source as the one writer of the topic. Default: with `delete_missing`, `SCHEMA.TABLE` for
                 a table of a database, and else `"files"`. Without a name, `data` cannot add to the features of such a writer.
             tables: Publish these tables of a database or a file, each to the topic that has its name in place of `{table}`.
@@ -773,6 +775,7 @@ class Connection:
                 table that fails stops no other; the call raises its error at the end.
             input_schema: Database schema that contains the tables.
             table_max_delete: Limits that some tables have instead of `max_delete`, such as `{"works": "100%"}`.
+            allow_schema_change: With `delete_missing`, accept `data` that lacks a column which each published feature has.
 
         Raises:
             InputError: If a row cannot be published, or a whole input is refused.
@@ -785,6 +788,7 @@ class Connection:
         arguments = {
             "id": id_names or None,
             "delete_missing": delete_missing,
+            "allow_schema_change": allow_schema_change,
             "writer": writer,
             "max_delete": None if max_delete is None else str(max_delete),
             "partitions": partitions if create_topic else None,

@@ -49,6 +49,7 @@ pub(crate) fn argument(setting: Setting) -> Option<String> {
         Setting::InputLayer => "input_layer=",
         Setting::Sql => "sql=",
         Setting::LongEdges => "long_edges=\"cross\"",
+        Setting::SuspectEdges => "long_edges=\"suspect\"",
         Setting::GeometryColumns => "geometry_columns=",
         Setting::InputEncoding => "input_encoding=",
         Setting::DecimalMark => "decimal_mark=",

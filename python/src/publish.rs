@@ -31,6 +31,9 @@ use crate::{
 pub(crate) struct PublishArguments {
     pub(crate) id: Option<Vec<String>>,
     delete_missing: bool,
+    /// A push has it among the options of its release.
+    #[pyo3(default)]
+    allow_schema_change: bool,
     writer: Option<String>,
     pub(crate) max_delete: Option<String>,
     pub(crate) partitions: Option<usize>,
@@ -245,6 +248,10 @@ pub(crate) fn start(
             .when(
                 arguments.accept_row_security,
                 PublishJob::accept_row_security,
+            )
+            .when(
+                arguments.allow_schema_change,
+                PublishJob::allow_schema_change,
             )
             .when(arguments.resend, PublishJob::resend)
             .when(arguments.dry_run, PublishJob::dry_run);

@@ -58,6 +58,7 @@ fn id_rule(argument: &str, name: &str) -> Result<IdRule, Fault> {
 
 pub(crate) fn long_edges(name: &str) -> Result<LongEdges, Fault> {
     let choices = [
+        ("auto", LongEdges::Auto),
         ("reject", LongEdges::Reject),
         ("suspect", LongEdges::Suspect),
         ("cross", LongEdges::Cross),

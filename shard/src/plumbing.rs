@@ -49,7 +49,7 @@ pub use crate::{
     },
     publishers::{
         cleaner::{clean_local, with_cleaner},
-        delete_limit::{DeleteLimit, is_within_limit},
+        delete_limit::{DeleteLimit, DeleteRule, FEW_FEATURES, Turnover},
         input_sameness::InputSameness,
         lease::PublishLease,
         upkeep::Upkeep,
@@ -57,7 +57,7 @@ pub use crate::{
     state::{
         extent::StateExtent,
         group_gaps::GroupGaps,
-        known::{Encounter, FeatureTally, KnownFeatures},
+        known::{Encounter, FeatureCounts, FeatureTally, KnownFeatures},
         outdated::outdated_among,
         reader::StateReader,
         region::Region,

@@ -3,6 +3,8 @@
 //! A writer enters its name before its first record. So no job takes the features of another source for missing
 //! ones. The file belongs to the name of the topic, and outlives a topic that is recreated.
 
+use std::collections::BTreeSet;
+
 use geoclaim_common::{
     Fault, Setting,
     columns::ColumnChoice,
@@ -29,6 +31,15 @@ pub struct WriterEntry {
     pub held: Option<HeldDeletions>,
     /// [Digest](HeldDeletions::digest) of those that a person has confirmed, until the follower has sent them.
     pub confirmed: Option<String>,
+    /// Their number at that time. A confirmation of 0.2.0 has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirmed_count: Option<u64>,
+    /// Name of the database, if the writer is a table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub database: Option<String>,
+    /// The properties that each feature of the last whole input had, if the writer is no table.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub common_columns: BTreeSet<String>,
     /// Which columns are public.
     pub columns: ColumnChoice,
     /// The public columns in their order, if the writer reads a database. Copies take their types.
@@ -37,6 +48,14 @@ pub struct WriterEntry {
     /// While there is no name: the digest of the one table that may change the types. Empty if no input may.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub types_from: Option<String>,
+}
+
+impl WriterEntry {
+    /// Returns how many deletions a person has confirmed.
+    pub fn confirmed_deletions(&self) -> Option<u64> {
+        self.confirmed.as_ref()?;
+        self.confirmed_count.or(Some(self.held.as_ref()?.count))
+    }
 }
 
 /// Deletions that wait for their rows to return, or for a confirmation.
@@ -95,9 +114,16 @@ impl WriterFile {
             let before = stored.unwrap_or_default();
             result = before.clone();
             change(&mut result);
-            // The types are those of one writer, and only of its public columns.
+            // What is known of a source holds for one writer. The types are only those of its public columns.
             if result.name != before.name {
                 result.types.clear();
+                result.common_columns.clear();
+                result.database = None;
+                result.held = None;
+            }
+            if result.held.is_none() || result.confirmed.is_none() {
+                result.confirmed = None;
+                result.confirmed_count = None;
             }
             result
                 .types

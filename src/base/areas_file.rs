@@ -128,7 +128,10 @@ fn read_geojson(
             .and_then(|mut opened| opened.read_to_end(&mut text))
             .map_err(|error| unreadable_areas(path, &with_advice_for_areas(&error.to_message())))?;
         if let Some(problem) = geoclaim_producer::read::first_unreadable_row(&text) {
-            return Err(unreadable_areas(path, &with_advice_for_areas(&problem)));
+            return Err(unreadable_areas(
+                path,
+                &with_advice_for_areas(&problem.problem),
+            ));
         }
         text.push(b'\n');
     }

@@ -15,6 +15,8 @@ mod state_log;
 mod sweep;
 #[cfg(feature = "kafka")]
 mod templates;
+#[cfg(feature = "kafka")]
+mod unnamed_log;
 
 pub use erase::{EraseJob, Erased};
 #[cfg(feature = "gpkg")]

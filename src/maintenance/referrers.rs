@@ -87,6 +87,27 @@ impl Referrers {
         Ok(topics)
     }
 
+    /// Returns the other topics of this cluster that can refer to bodies, beside the `named` ones.
+    pub(super) async fn unnamed_topics(
+        connection: &Connection,
+        kafka: &KafkaSettings,
+        store: &Store,
+        named: &[String],
+    ) -> Result<Vec<String>, Fault> {
+        let also_topics = existing_topics(connection, store, named).await?;
+        if also_topics.is_empty() {
+            return Ok(Vec::new());
+        }
+        let referrers = Self {
+            also_topics,
+            ..Self::default()
+        };
+        let connection = connection.clone().on_notice(|_| {});
+        let mut topics = referrers.topics(&connection, kafka, store).await?;
+        topics.retain(|topic| !named.contains(topic));
+        Ok(topics)
+    }
+
     /// Returns when the bucket deletes bodies: what the bucket reports or what the caller says,
     /// whichever is earlier.
     pub(super) async fn lifecycle(&self, connection: &Connection) -> Result<Lifecycle, Fault> {
@@ -152,6 +173,26 @@ impl Referrers {
         }
         Ok(())
     }
+}
+
+/// Returns the topics that the store lists and the brokers have, except the `known` ones.
+pub(super) async fn existing_topics(
+    connection: &Connection,
+    store: &Store,
+    known: &[String],
+) -> Result<Vec<String>, Fault> {
+    let mut existing = BTreeSet::new();
+    for listed in &topics(store).await? | &states(store).await? {
+        // The store lists a topic by its name, or as `TOPIC@CLUSTER`. A local one has a colon.
+        let name = listed.split('@').next().unwrap_or_default().to_owned();
+        if !name.contains(':')
+            && !known.contains(&name)
+            && connection.place().has_topic(&name).await?
+        {
+            existing.insert(name);
+        }
+    }
+    Ok(Vec::from_iter(existing))
 }
 
 /// Returns the topic of the connection, or those for which its template stands. Never returns none.

@@ -8,6 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use futures_util::FutureExt as _;
@@ -36,6 +37,7 @@ use super::{
     Referrers,
     kept::{KeepRule, KeptSnapshots},
     state_log::{StateCounters, StateLog},
+    unnamed_log::UnnamedLog,
 };
 use crate::{JobFuture, KeepReleases, StateProgress};
 
@@ -153,6 +155,7 @@ impl OpenSweep {
         let lifecycle = referrers.lifecycle(connection).await?;
         let store_topics = StoreTopics::read(&store).await?;
         let topics = referrers.topics(connection, kafka, &store).await?;
+        let unnamed = Referrers::unnamed_topics(connection, kafka, &store, &topics).await?;
 
         let status = SweepStatus {
             started: Stopwatch::start(),
@@ -163,26 +166,36 @@ impl OpenSweep {
 
         let mut logs = Vec::<Arc<dyn ReferenceLog>>::new();
         let mut states = Vec::new();
-        for topic in &topics {
+        for topic in topics.iter().chain(&unnamed) {
+            let is_named = topics.contains(topic);
             let log = TopicLog {
                 kafka: kafka.clone(),
                 topic: topic.clone(),
             };
-            if !store_topics.with_state.contains(&log.topic) {
-                logs.push(Arc::new(log));
-                continue;
-            }
-            let connection = job_connection.clone().topic(&log.topic);
-            states.push(connection.clone());
-            logs.push(Arc::new(StateLog {
-                snapshots: Snapshots::of(&store, &log.topic, None),
-                log,
-                connection,
-                keep_events: referrers.keep_events.unwrap_or(LogRetention::KEPT_EVENTS),
-                runtime: Handle::current(),
-                counters: Arc::clone(&status.states),
-                plan: Default::default(),
-            }));
+            let log: Arc<dyn ReferenceLog> = if store_topics.with_state.contains(topic) {
+                let connection = job_connection.clone().topic(topic);
+                let mut keep_events = Duration::MAX;
+                if is_named {
+                    states.push(connection.clone());
+                    keep_events = referrers.keep_events.unwrap_or(LogRetention::KEPT_EVENTS);
+                }
+                Arc::new(StateLog {
+                    snapshots: Snapshots::of(&store, topic, None),
+                    log,
+                    connection,
+                    keep_events,
+                    runtime: Handle::current(),
+                    counters: Arc::clone(&status.states),
+                    plan: Default::default(),
+                })
+            } else {
+                Arc::new(log)
+            };
+            logs.push(if is_named {
+                log
+            } else {
+                Arc::new(UnnamedLog(log))
+            });
         }
 
         let archives = referrers.archives.iter().cloned();
@@ -314,8 +327,7 @@ impl OpenSweep {
             return KeepRequest::ALL;
         }
         match self.keep_releases {
-            // A sweep must list all topics of the store, so to list one is no request to shorten
-            // its history.
+            // To list a further topic is no request to shorten its history.
             KeepRequest::Exactly(rule) if dataset != self.connection.topic_name() => {
                 KeepRequest::AtLeast(rule)
             }

@@ -84,7 +84,7 @@ impl PublishKind {
             // Rows that row-level security hides would be deleted, so such a table is refused.
             sources = SourceList::new(sources.map(Source::with_all_rows));
         }
-        let input = WholeInput::new(job, topic, columns, filter);
+        let input = WholeInput::new(job, topic, entry, columns, filter);
         Ok(Self::Whole(sources, Arc::new(input)))
     }
 

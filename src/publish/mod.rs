@@ -16,6 +16,7 @@ mod listen;
 mod open;
 mod plain;
 mod run;
+mod source_check;
 #[cfg(feature = "kafka")]
 mod source_topic;
 mod tables;
@@ -114,10 +115,13 @@ pub struct PublishJob {
     deleted: Vec<(String, EventMetadata)>,
     deletes_missing: bool,
     accepts_row_security: bool,
+    allows_schema_change: bool,
     delete_limit: DeleteLimit,
     writer: Option<String>,
     /// `SCHEMA.TABLE`, if the only source is a whole table.
     table_name: Option<String>,
+    /// Name of the database of that table.
+    database_name: Option<String>,
     /// The choice for a feed or a topic. Sources have their own.
     columns: ColumnChoice,
     forgets_columns: bool,
@@ -134,17 +138,21 @@ impl PublishJob {
     {
         let mut sources = sources.into_iter().peekable();
         // An iterator of unknown length may wait for its first source.
-        let mut table_name = None;
-        if sources.size_hint().1 == Some(1) {
-            table_name = sources
-                .peek()
-                .and_then(Source::database_table)
-                .map(str::to_owned);
+        let mut job = Self::without_input(connection);
+        if sources.size_hint().1 == Some(1)
+            && let Some(source) = sources.peek()
+        {
+            job.take_names(source);
         }
-        Self {
-            table_name,
-            ..Self::new(connection, JobInput::Sources(SourceList::new(sources)))
-        }
+        job.input = JobInput::Sources(SourceList::new(sources));
+        job
+    }
+
+    /// Notes the names of the only source, if that is a table.
+    fn take_names(&mut self, source: &Source) {
+        let (database, table) = source.database_table().unzip();
+        self.database_name = database.map(str::to_owned);
+        self.table_name = table.map(str::to_owned);
     }
 
     pub(crate) fn without_input(connection: &Connection) -> Self {
@@ -165,9 +173,11 @@ impl PublishJob {
             deleted: Vec::new(),
             deletes_missing: false,
             accepts_row_security: false,
+            allows_schema_change: false,
             delete_limit: DeleteLimit::default(),
             writer: None,
             table_name: None,
+            database_name: None,
             columns: ColumnChoice::default(),
             forgets_columns: false,
             makes_patches: false,
@@ -250,9 +260,9 @@ impl PublishJob {
     /// Declares that the sources are the whole topic, and deletes all features that they do not have.
     ///
     /// The job reads all sources before it sends anything, and keeps the changes in the spool. It refuses them if
-    /// they exceed the [limit](Self::max_delete), or if one id has two contents and neither versions nor event
-    /// ids decide. If a feature is not published, the job deletes none and ends with an error. Such jobs of one
-    /// topic wait for each other.
+    /// they exceed the [limit](Self::max_delete), if they look like [another source](Self::allow_schema_change), or if
+    /// one id has two contents and neither versions nor event ids decide. A rejected feature whose id is known stays as
+    /// it was. If any other is not published, the job deletes none. Such jobs of one topic wait for each other.
     pub fn delete_missing(mut self) -> Self {
         self.deletes_missing = true;
         self
@@ -265,8 +275,16 @@ impl PublishJob {
         self
     }
 
+    /// Accepts a [whole](Self::delete_missing) file that lacks a property which each published feature had. By default,
+    /// a topic with more than ten features refuses that.
+    pub fn allow_schema_change(mut self) -> Self {
+        self.allows_schema_change = true;
+        self
+    }
+
     /// Sets how many features may be [missing](Self::delete_missing), or lose their geometry. Beyond that, the
-    /// job sends nothing and ends with an error, and a follower holds its deletions back. Default:
+    /// job sends nothing and ends with an error, and a follower holds its deletions back. The limit also applies to all changes of a
+    /// table that comes from a database of another name. Default:
     /// [`DeleteLimit::Standard`].
     pub fn max_delete(mut self, limit: DeleteLimit) -> Self {
         self.delete_limit = limit;

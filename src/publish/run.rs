@@ -393,7 +393,9 @@ impl OpenPublish {
         let upkeep = upkeep.filter(|_| deletion_result.is_ok() && !report.interrupted);
         // A job that has sent nothing has just found the state equal to its input.
         let is_confirmed = is_complete && report.published + deletions == 0;
+        // With rejected rows, not all features were sent, and so an incomplete state must stay so.
         if !is_confirmed
+            && report.rejected == 0
             && let Some(input) = &whole_input
             && let Some(upkeep) = &upkeep
         {

@@ -16,13 +16,17 @@ use geoclaim_producer::{
     publish::InputJudge,
     read::InputNotes,
 };
-use geoclaim_shard::plumbing::{DeleteLimit, is_within_limit};
+use geoclaim_shard::plumbing::{
+    DeleteLimit, DeleteRule, FEW_FEATURES, FeatureCounts, Turnover, WriterEntry,
+};
+use parking_lot::Mutex;
 
 use super::{
     PublishJob,
     changes::{FilterKind, StateFilter},
     columns::TopicColumns,
     deletions::{BATCH, DeletionTally, delete_missing, delete_named},
+    source_check::{ColumnSurvey, check_database},
     topic::OpenTopic,
 };
 
@@ -35,6 +39,12 @@ pub(super) struct WholeInput {
     topic: Arc<OpenTopic>,
     columns: TopicColumns,
     limit: DeleteLimit,
+    /// Names of the database that the topic is of, and of that of the input.
+    databases: [Option<String>; 2],
+    /// `None` for a table, which has a name of its own as the writer.
+    survey: Option<Mutex<ColumnSurvey>>,
+    /// Ids of the rejected rows, as far as they are known. Their features stay as they are.
+    rejected_ids: OnceLock<Vec<String>>,
     /// The deletions that the caller has named.
     named: Vec<(String, EventMetadata)>,
     /// Whether the store has a list of the features of the topic.
@@ -47,10 +57,20 @@ impl WholeInput {
     pub(super) fn new(
         job: &PublishJob,
         topic: &Arc<OpenTopic>,
+        entry: &WriterEntry,
         columns: &TopicColumns,
         filter: Arc<StateFilter>,
     ) -> Self {
+        let mut lacking = entry.common_columns.clone();
+        lacking.retain(|_| !job.allows_schema_change);
+        let survey = ColumnSurvey {
+            lacking,
+            common: None,
+        };
         Self {
+            databases: [entry.database.clone(), job.database_name.clone()],
+            survey: job.table_name.is_none().then(|| Mutex::new(survey)),
+            rejected_ids: OnceLock::new(),
             filter,
             topic: Arc::clone(topic),
             columns: columns.clone(),
@@ -77,17 +97,39 @@ impl WholeInput {
             return Ok(Some(Fault::malformed(refusal)));
         }
 
-        let (lost_geometries, ambiguous_id) = self.filter.doubts().await;
+        let findings = self.filter.findings().await;
+        let lost_geometries = findings.lost_geometries;
         let missing_pages = notes.missing_pages(report.repeated_ids);
-        if let Some(id) = ambiguous_id {
+        if let Some(id) = findings.ambiguous_id {
             let cause = format!("it has different features with the id {id:?}");
             let hint = "choose ids that are unique, or give versions that decide between them";
             return Ok(Some(refused(&cause, hint).about(Setting::IdRule)));
         }
 
-        let (missing, existing, examples) = self.count_missing().await?;
         let limit = self.limit;
-        if is_within_limit(limit, missing + lost_geometries, existing) {
+        let rule = DeleteRule::new(limit, self.columns.has_types());
+        let ([all, counted], examples) = self.count_missing(rule).await?;
+        let changed = self.filter.counts().map_or(0, |counts| counts.changed);
+        let names = self.databases.each_ref().map(Option::as_deref);
+        if let Err(refusal) = check_database(names, changed + all.missing, all.existing, limit) {
+            return Ok(Some(refusal));
+        }
+        if let Some(column) = self
+            .lacking_column()
+            .filter(|_| all.existing > FEW_FEATURES)
+        {
+            let cause = format!("it lacks the column {column:?}, which each published feature has");
+            let hint = "check that it is the right file, or allow this";
+            return Ok(Some(refused(&cause, hint).about(Setting::SchemaChange)));
+        }
+
+        let FeatureCounts { existing, missing } = counted;
+        let added = match rule {
+            DeleteRule::Table => findings.new_geometries,
+            DeleteRule::Plain(_) => findings.new_features,
+        };
+        let turnover = Turnover::new(existing, missing + lost_geometries, added);
+        if rule.allows(turnover) {
             return Ok(None);
         }
 
@@ -103,28 +145,54 @@ impl WholeInput {
             ));
         }
         let cause = format!(
-            "it lacks {}, and the limit is {limit}",
+            "it lacks {}, and the limit is {rule}",
             losses.join(", and ")
         );
         Ok(Some(
-            if report.read == 0 && limit == DeleteLimit::default() {
+            if report.read == 0 && rule == DeleteRule::Plain(DeleteLimit::Standard) {
                 without_features()
             } else if let Some(pages) = missing_pages {
                 refused(&pages, "name all pages in one command")
-            } else if report.is_incomplete() {
+            } else if self.has_unknown_ids(report) {
                 refused(
                     &format!("without the features that have errors, {cause}"),
                     "correct the errors, then publish again",
                 )
             } else {
-                refused(&cause, "check that it is whole, or raise the limit")
-                    .about(Setting::MaxDelete)
+                let hint = rule.key_advice(turnover);
+                refused(
+                    &cause,
+                    hint.unwrap_or("check that it is whole, or raise the limit"),
+                )
+                .about(Setting::MaxDelete)
             },
         ))
     }
 
-    /// Returns how many features the input lacks, how many the topic has, and the ids of some missing ones.
-    async fn count_missing(&self) -> Result<(u64, u64, Vec<String>), Fault> {
+    /// Returns a public column that each published feature had, and that no feature of a file has.
+    fn lacking_column(&self) -> Option<String> {
+        let survey = self.survey.as_ref()?.lock();
+        if survey.common.is_none() || self.columns.has_types() {
+            return None;
+        }
+        let choice = self.columns.ledger.choice(false);
+        survey.lacking.iter().find(|name| choice.has(name)).cloned()
+    }
+
+    fn rejected_ids(&self) -> &[String] {
+        self.rejected_ids.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns whether the input has features that were not published, and that could be any of the missing ones.
+    fn has_unknown_ids(&self, report: &PublishReport) -> bool {
+        report.failed + report.rejected > self.rejected_ids().len() as u64
+    }
+
+    /// Returns the numbers of all features and of those that count for a rule, and the ids of some missing ones.
+    async fn count_missing(
+        &self,
+        rule: DeleteRule,
+    ) -> Result<([FeatureCounts; 2], Vec<String>), Fault> {
         let topic = &*self.topic;
         // A topic that is plain, or was so once, can have features that only this list knows.
         let listed_ids = read_feature_list(&topic.store, topic.connection.topic_name()).await?;
@@ -132,21 +200,49 @@ impl WholeInput {
             .store(!listed_ids.is_empty(), Ordering::Relaxed);
         let named_ids: BTreeSet<_> = self.named.iter().map(|(id, _)| id.clone()).collect();
 
+        let rejected_ids = self.rejected_ids().to_vec();
+
         let counting = self.filter.with_features(move |features, _| {
             listed_ids.iter().try_for_each(|id| features.assume(id))?;
-            let (mut missing, existing) = features.count_missing();
+            rejected_ids
+                .iter()
+                .try_for_each(|id| features.keep(id).map(drop))?;
+            let [mut all, mut counted] = [features.counts(), features.counts_for(rule)];
             // The caller wants these to go.
             for id in &named_ids {
-                missing -= u64::from(features.peek(id)?.is_missing());
+                let named = features.peek(id)?;
+                all.missing -= u64::from(named.is_missing());
+                counted.missing -= u64::from(named.is_missing() && rule.counts(named.has_geometry));
             }
             let mut examples = Vec::new();
-            if missing > 0 {
+            if counted.missing > 0 {
                 examples = features.missing(0, NAMED)?.0;
                 examples.truncate(NAMED);
             }
-            Ok((missing, existing, examples))
+            Ok(([all, counted], examples))
         });
         counting.await
+    }
+
+    /// Lets the file of the writer, which has this `entry`, describe an accepted input. No deletions wait beside that.
+    async fn store_source(&self, entry: WriterEntry) -> Result<(), Fault> {
+        let common = self
+            .survey
+            .as_ref()
+            .and_then(|survey| survey.lock().common.take());
+        let change = |entry: &mut WriterEntry| {
+            entry.held = None;
+            entry.common_columns = common.iter().flatten().cloned().collect();
+            if let [_, Some(name)] = &self.databases {
+                entry.database = Some(name.clone());
+            }
+        };
+        let mut changed = entry.clone();
+        change(&mut changed);
+        if changed != entry {
+            self.topic.topic_writer.file.update(change).await?;
+        }
+        Ok(())
     }
 
     /// Publishes the deletions after the run with this report: the named ones, and then those of the features
@@ -163,7 +259,7 @@ impl WholeInput {
         let topic = &*self.topic;
         // First, so that the features are not also missing.
         let named_ids = delete_named(topic, &self.named, tally).await?;
-        check_whole(report, missing_pages)?;
+        check_whole(report, self.has_unknown_ids(report), missing_pages)?;
         // An empty input would delete everything. A limit shows that the caller has considered that. With the
         // default one, an empty table has passed the judgement only if the topic is empty too.
         if report.read == 0 && self.limit == DeleteLimit::default() && !self.columns.has_types() {
@@ -174,7 +270,7 @@ impl WholeInput {
             named_ids
                 .iter()
                 .try_for_each(|id| features.meet(id, None).map(drop))?;
-            Ok(features.count_missing().0)
+            Ok(features.counts().missing)
         });
         // The missing ids come in batches, beginning at the cursor 0.
         let mut next = (counting.await? > 0).then_some(0);
@@ -195,9 +291,13 @@ impl WholeInput {
         }
 
         // In a plain topic, the next whole input needs the list. A state takes its place.
+        let has_list = self.has_list.load(Ordering::Relaxed);
         let listed_ids = match &self.filter.kind {
-            FilterKind::PlainWhole { sent_ids } => std::mem::take(&mut *sent_ids.lock()),
-            _ if self.has_list.load(Ordering::Relaxed) && !topic.is_dry_run => Default::default(),
+            FilterKind::PlainWhole { sent_ids } => {
+                sent_ids.lock().extend(self.rejected_ids().iter().cloned());
+                std::mem::take(&mut *sent_ids.lock())
+            }
+            _ if has_list && report.rejected == 0 && !topic.is_dry_run => Default::default(),
             _ => return Ok(()),
         };
         write_feature_list(&topic.store, topic.connection.topic_name(), &listed_ids).await
@@ -206,7 +306,19 @@ impl WholeInput {
 
 #[async_trait]
 impl InputJudge for WholeInput {
-    async fn accepts(&self, report: PublishReport, notes: &InputNotes) -> Result<bool, Fault> {
+    fn note_properties(&self, properties: &[u8]) {
+        if let Some(survey) = &self.survey {
+            survey.lock().add(properties);
+        }
+    }
+
+    async fn accepts(
+        &self,
+        report: PublishReport,
+        notes: &InputNotes,
+        rejected_ids: Vec<String>,
+    ) -> Result<bool, Fault> {
+        self.rejected_ids.get_or_init(|| rejected_ids);
         if let Some(refusal) = self.find_refusal(&report, notes).await? {
             // The missing features can be those of a writer that has come first.
             self.topic.topic_writer.check().await?;
@@ -216,24 +328,29 @@ impl InputJudge for WholeInput {
         // Enter the writer only after the input is accepted. Otherwise a mistaken run could claim a topic whose
         // real writer has no name there yet.
         let has_features = report.read > report.rejected + report.failed;
-        let is_empty_table =
-            report.read == 0 && !report.is_incomplete() && self.columns.has_types();
-        if (has_features || is_empty_table) && !self.topic.is_dry_run {
-            self.topic.topic_writer.enter().await?;
+        let is_believed = self.columns.has_types() || self.limit != DeleteLimit::default();
+        let is_empty = report.read == 0 && !report.is_incomplete() && is_believed;
+        if (has_features || is_empty) && !self.topic.is_dry_run {
+            let entry = self.topic.topic_writer.enter().await?;
             self.columns.store().await?;
+            self.store_source(entry).await?;
         }
         Ok(true)
     }
 }
 
 /// Checks that a run has published a whole dataset, so that all other features are missing.
-fn check_whole(report: &PublishReport, missing_pages: Option<String>) -> Result<(), Fault> {
+fn check_whole(
+    report: &PublishReport,
+    has_unknown_ids: bool,
+    missing_pages: Option<String>,
+) -> Result<(), Fault> {
     if report.interrupted {
         return Err(cannot_delete(message!(
             "the run was stopped; hint: publish again"
         )));
     }
-    if report.is_incomplete() {
+    if has_unknown_ids {
         return Err(cannot_delete(message!(
             "not all features were published; hint: correct the errors, then publish again"
         )));

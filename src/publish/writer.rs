@@ -143,8 +143,6 @@ pub(crate) async fn hand_over(connection: Connection, name: String) -> Result<Wr
     file.update(|entry| {
         if entry.name.replace(name.clone()).as_ref() != Some(&name) {
             entry.hand_overs += 1;
-            entry.held = None;
-            entry.confirmed = None;
         }
     })
     .await
@@ -152,12 +150,16 @@ pub(crate) async fn hand_over(connection: Connection, name: String) -> Result<Wr
 
 pub(crate) async fn confirm_deletions(connection: Connection) -> Result<WriterEntry, Fault> {
     let file = file_of(&connection).await?;
-    let confirming =
-        file.update(|entry| entry.confirmed = entry.held.as_ref().map(|held| held.digest.clone()));
+    let confirming = file.update(|entry| {
+        if let Some(held) = &entry.held {
+            entry.confirmed = Some(held.digest.clone());
+            entry.confirmed_count = Some(held.count);
+        }
+    });
     let entry = confirming.await?;
     if entry.held.is_none() {
         return Err(Fault::configuration(message!(
-            "cannot confirm deletions in topic {}: none are waiting; hint: delete the rows first, and wait until the follower reports them",
+            "cannot confirm deletions in topic {}: none are waiting; hint: a few deletions go out at once; after more, wait until the follower reports them",
             connection.topic_name()
         )));
     }

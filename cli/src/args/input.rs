@@ -93,7 +93,7 @@ pub(crate) struct InputArgs {
     #[arg(long, value_name = "EPSG:n", value_parser = parse_any_crs)]
     crs: Option<BodyCrs>,
     /// How to interpret an edge that spans more than 180 degrees of longitude
-    #[arg(long, value_enum, default_value = "reject", value_name = "HOW")]
+    #[arg(long, value_enum, default_value = "auto", value_name = "HOW")]
     long_edges: LongEdges,
     /// Reject a feature whose body is larger than this
     #[arg(long, value_name = "BYTES", default_value_t = ByteSize(limits::BODY_BYTES))]

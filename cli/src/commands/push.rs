@@ -75,7 +75,7 @@ struct ReleaseArgs {
     date: Option<ReleaseDate>,
     /// Refuse a release that deletes more features than this: a number, or a percentage such as 10%
     /// or 10percent. A lost geometry counts as a deletion. It applies to each table. Repeat it as
-    /// TABLE=LIMIT to give a table its own limit [default: 10%, or 10 features up to half of all]
+    /// TABLE=LIMIT to give a table its own limit [default: as for publish]
     #[arg(long, value_name = "N|N%", value_parser = given_limit)]
     max_delete: Vec<GivenLimit>,
     /// Refuse a release that adds, changes and deletes more features than this in total. Takes the

@@ -17,7 +17,7 @@ pub(crate) struct WriterArgs {
     /// one deletes the features that it lacks
     #[arg(long, value_name = "NAME")]
     hand_over: Option<String>,
-    /// Let the follower send the deletions that it holds back now. Later ones are not confirmed
+    /// Let the follower send as many deletions as it holds back now, and up to ten more
     #[arg(long, conflicts_with = "hand_over")]
     confirm_deletions: bool,
     #[command(flatten)]
@@ -47,10 +47,10 @@ pub(crate) async fn run(args: WriterArgs) -> Result<ExitCode, Failure> {
         count,
         existing,
         ids,
-        digest,
+        ..
     }) = &entry.held
     {
-        let state = if entry.confirmed.as_ref() == Some(digest) {
+        let state = if entry.confirmed_deletions() >= Some(*count) {
             "is confirmed, and the follower's next round sends it"
         } else {
             "is waiting"

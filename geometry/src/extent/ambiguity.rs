@@ -1,9 +1,9 @@
 //! Finds an edge that gives a body another shape if it runs the other way round the Earth.
 
-use super::edges::ROUNDING_DEGREES;
+use super::{MeasureOptions, edges::ROUNDING_DEGREES, measure_wkb};
 use crate::{
     geojson::{self, GeometryType, Position, ScanOptions, Visitor},
-    reproject,
+    reproject, wkb,
 };
 
 /// Returns the longitudes at the ends of the first such edge of a valid body. A projected body has none.
@@ -11,13 +11,32 @@ use crate::{
 /// An edge along a pole has no length either way. Two opposite edges of a full turn are the sides of a
 /// band around the Earth, of which the short way would leave nothing.
 pub fn ambiguous_edge(body: &[u8], options: &ScanOptions) -> Option<[f64; 2]> {
-    let transform = reproject::transform_of(options).ok()?;
-    if transform.is_some_and(|transform| !transform.is_geographic()) {
+    if !is_geographic(options) {
         return None;
     }
     let mut search = EdgeSearch::default();
     geojson::scan(body, options, &mut search).ok()?;
     search.found
+}
+
+/// Does the same for a geometry in WKB, if it is suspect.
+pub fn ambiguous_edge_of_wkb(geometry: &[u8], options: &MeasureOptions) -> Option<[f64; 2]> {
+    let [west, _, east, _] = wkb::bounds(geometry)??;
+    if east - west <= 180.0 || !is_geographic(&options.scan) {
+        return None;
+    }
+    let straight = wkb::straight(geometry, None, wkb::ArcEdges::FromStart).ok()?;
+    measure_wkb(&straight, options)
+        .ok()?
+        .filter(|extent| extent.suspect)?;
+    let mut search = EdgeSearch::default();
+    wkb::scan(&straight, options.scan.crs, &mut search).ok()?;
+    search.found
+}
+
+fn is_geographic(options: &ScanOptions) -> bool {
+    reproject::transform_of(options)
+        .is_ok_and(|transform| transform.is_none_or(|transform| transform.is_geographic()))
 }
 
 #[derive(Default)]

@@ -16,7 +16,7 @@ mod of_wkb;
 mod together;
 mod within;
 
-pub use ambiguity::ambiguous_edge;
+pub use ambiguity::{ambiguous_edge, ambiguous_edge_of_wkb};
 pub use edges::{EdgeTracker, ROUNDING_DEGREES, RingEnd};
 pub use longitudes::{planar as planar_longitudes, turns_of};
 pub use of_wkb::{WkbExtent, measure_wkb};
@@ -71,13 +71,23 @@ impl Extent {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum LongEdges {
-    /// A stream rejects the feature if the edge can be read both ways. Otherwise, it is suspect.
+    /// Suspect for a geometry column of PostGIS, and otherwise reject.
     #[default]
+    Auto,
+    /// The feature is rejected if the edge can be read both ways. Otherwise, it is suspect.
     Reject,
     /// Its direction is unknown: the bounding box covers all longitudes, and is marked suspect.
     Suspect,
     /// The edge goes the short way round, across the antimeridian.
     Cross,
+}
+
+impl LongEdges {
+    /// Returns whether an edge that can be read both ways is rejected. `is_planar` says that its source takes each edge
+    /// as it is written.
+    pub fn rejects(self, is_planar: bool) -> bool {
+        self == Self::Reject || (self == Self::Auto && !is_planar)
+    }
 }
 
 /// Options for measuring a body.
@@ -86,7 +96,7 @@ pub struct MeasureOptions {
     /// Options for the scan.
     pub scan: ScanOptions,
     /// Meaning of an edge that spans more than 180 degrees of longitude. Default:
-    /// [`LongEdges::Reject`].
+    /// [`LongEdges::Auto`].
     pub long_edges: LongEdges,
     /// Maximum size of the cover cells, in bytes. With 0, no cells are computed, which is faster.
     /// Default: 0.

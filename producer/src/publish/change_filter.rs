@@ -62,7 +62,15 @@ pub trait ChangeFilter: Send + Sync {
 /// Judges a whole input before anything of it is sent.
 #[async_trait]
 pub trait InputJudge: Send + Sync {
+    /// Gets the JSON of the properties of each valid feature, on the thread that measures it.
+    fn note_properties(&self, properties: &[u8]);
+
     /// Returns whether the events that have passed the change filter are sent. The report and the notes are those of
-    /// the input, which is read to its end.
-    async fn accepts(&self, report: PublishReport, notes: &InputNotes) -> Result<bool, Fault>;
+    /// the input, which is read to its end. `rejected_ids` has the id of each rejected row, as far as that is known.
+    async fn accepts(
+        &self,
+        report: PublishReport,
+        notes: &InputNotes,
+        rejected_ids: Vec<String>,
+    ) -> Result<bool, Fault>;
 }

@@ -141,6 +141,7 @@ impl<'a> PublishRun<'a> {
         let publisher = self.publisher;
         let putter = Arc::clone(&self.putter);
         let mut held = HeldEvents::new(&publisher.settings.spool);
+        let mut rejected_ids = Vec::new();
         let mut events = Box::pin(prepared(publisher, &putter, input, shutdown.clone()));
         while self.stop_fault.is_none()
             && let Some((event, _)) = events.next().await
@@ -158,7 +159,10 @@ impl<'a> PublishRun<'a> {
                     }
                     self.stop_fault = result.err();
                 }
-                Err(failure) => self.fail(*failure, None),
+                Err(mut failure) => {
+                    rejected_ids.extend(failure.rejected_id.take());
+                    self.fail(*failure, None);
+                }
             }
         }
         drop(events);
@@ -169,7 +173,7 @@ impl<'a> PublishRun<'a> {
         let mut unsent = held.count;
         if shutdown.clone().now_or_never().is_none() {
             let report = publisher.counters.report(&publisher.settings.run, 0.0);
-            match judge.accepts(report, &publisher.notes).await {
+            match judge.accepts(report, &publisher.notes, rejected_ids).await {
                 Ok(true) => {
                     let released = held.release(publisher, putter, shutdown);
                     self.send_all(released.inspect(|_| unsent -= 1)).await;
@@ -497,6 +501,7 @@ impl<'a> PublishRun<'a> {
             problem,
             feature_id,
             stop,
+            ..
         }: UnpublishedEvent,
         reply: Option<FeedReply>,
     ) {

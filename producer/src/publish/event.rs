@@ -88,6 +88,8 @@ impl PreparedEvent {
 pub(super) struct UnpublishedEvent {
     pub(super) problem: Problem,
     pub(super) feature_id: Option<String>,
+    /// Id of the feature of an invalid row, if that is known.
+    pub(super) rejected_id: Option<String>,
     /// Fault that stops the run, if this event's problem affects all others too.
     pub(super) stop: Option<Fault>,
 }
@@ -108,6 +110,7 @@ impl UnpublishedEvent {
                 kind: ProblemKind::Failed,
             },
             feature_id: Some(feature_id),
+            rejected_id: None,
             stop: None,
         }
     }
@@ -121,6 +124,11 @@ impl UnpublishedEvent {
     ) -> Box<Self> {
         trace::fail(span, &cause.problem);
         Box::new(Self {
+            rejected_id: cause
+                .feature_id
+                .as_deref()
+                .filter(|_| !cause.is_failure)
+                .map(str::to_owned),
             problem: Problem::of_body(source, cause, has_no_id),
             feature_id: None,
             stop: None,

@@ -9,8 +9,6 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, Either};
-use geoclaim_geometry::geojson::{Cursor, GeoJsonType, MemberRanges};
-use geoclaim_sources::read::RawBody;
 
 use super::{
     EventOrder, Publisher,
@@ -85,7 +83,7 @@ impl Publisher {
             // In a feed, such a body without an id is invalid. It waits for its memory under the empty id, which no
             // feature has, so that it holds up no other event.
             let needs_id = metadata.is_some() && rule != IdRule::Content;
-            let id = off_thread(move || id_at_a_glance(&raw, &rule)).await;
+            let id = off_thread(move || raw.id_at_a_glance(&rule)).await;
             id.or_else(|| needs_id.then(String::new))
         };
         let Some(id) = id else {
@@ -125,70 +123,5 @@ impl Publisher {
         let putter = Arc::clone(putter);
         let work = async move { publisher.store(event, *body, &putter).await };
         IdentifiedEvent::Pending(id, Box::pin(work))
-    }
-}
-
-/// Returns the id that a body has if it is valid, without reading its coordinates. Returns `None` if
-/// only measuring can tell.
-fn id_at_a_glance(raw: &RawBody, rule: &IdRule) -> Option<String> {
-    let body = &*raw.bytes;
-    let mut members = MemberRanges {
-        kind: GeoJsonType::Feature,
-        id: None,
-        properties: None,
-        geometry: None,
-        open_rings: 0,
-    };
-
-    let mut cursor = Cursor::at(body, 0);
-    cursor.skip_whitespace();
-    cursor.open_object().ok()?;
-    // To the end, because the last of several members with one name counts.
-    while let Some(key) = cursor.next_key().ok()? {
-        let start = cursor.position();
-        match cursor.peek()? {
-            b'{' => cursor.skip_object_unchecked().ok()?,
-            _ => cursor.skip_value().ok()?,
-        }
-        if cursor.key_is(&key, "id") {
-            members.id = Some(start..cursor.position());
-        } else if cursor.key_is(&key, "properties") {
-            members.properties = Some(start..cursor.position());
-        }
-    }
-
-    // An id from the content is the digest of the corrected body, which only measuring knows.
-    let rule = match rule {
-        IdRule::Content => &IdRule::Member,
-        other => other,
-    };
-    rule.feature_id(body, &members, raw.place.index).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use geoclaim_sources::read::SourceLocation;
-
-    #[test]
-    fn a_glance_finds_the_id_wherever_it_is_or_none() {
-        let geometry = r#""geometry":{"type":"Point","coordinates":[1,2],"id":"inner}"}"#;
-        let name = IdRule::Property("name".into());
-        for (rule, members, id) in [
-            (&IdRule::Member, r#""id":5.0"#, Some("5")),
-            (&IdRule::Member, r#""id":"a","\u0069d":"b""#, Some("b")),
-            (&IdRule::Member, r#""id":"a","id":null"#, None),
-            (&IdRule::Content, r#""id":"a""#, Some("a")),
-            (&IdRule::Content, r#""properties":null"#, None),
-            (&IdRule::Index, r#""id":"a""#, Some("7")),
-            (&name, r#""id":"a","properties":{"name":"n"}"#, Some("n")),
-            (&name, r#""properties":null"#, None),
-        ] {
-            let raw = RawBody {
-                bytes: format!(r#" {{"type":"Feature",{geometry},{members}}}"#).into(),
-                place: SourceLocation::in_table(7, false),
-            };
-            assert_eq!(id_at_a_glance(&raw, rule).as_deref(), id, "{members}");
-        }
     }
 }

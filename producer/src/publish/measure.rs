@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _, stream};
-use geoclaim_common::{Envelope, Setting, budget::Reservation, task, telemetry::trace};
+use geoclaim_common::{Envelope, Message, Setting, budget::Reservation, task, telemetry::trace};
 use geoclaim_geometry::{
     extent::{LongEdges, ambiguous_edge, goes_round},
     geojson::BodyCrs,
@@ -128,19 +128,14 @@ impl Publisher {
         Ok(())
     }
 
-    /// Rejects a body with long edges whose direction matters, unless the settings say how to read them.
+    /// Rejects a body with long edges whose direction matters.
     fn check_long_edges(&self, raw: &RawBody, crs: BodyCrs) -> Result<(), ReadProblem> {
-        let mut options = self.settings.measure;
-        options.scan.crs = crs;
-        if options.long_edges == LongEdges::Reject
-            && let Some([from, to]) = ambiguous_edge(&raw.bytes, &options.scan)
-        {
-            let problem = Setting::LongEdges.after(message!(
-                "the edge from longitude {from} to {to} can take the short way across ±180, or the long way; hint: for the long way, say \"suspect\", and for the short way \"cross\""
-            ));
-            return Err(ReadProblem::new(raw.place, problem));
+        let mut options = self.settings.measure.scan;
+        options.crs = crs;
+        match ambiguous_edge(&raw.bytes, &options) {
+            Some(edge) => Err(ReadProblem::new(raw.place, ambiguous_edge_problem(edge))),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Notes a feature whose edges a consumer cannot follow. Only one with a box of all longitudes
@@ -196,6 +191,11 @@ impl Publisher {
             properties: &self.settings.event_properties,
         };
 
+        let rejects_long_edges = self
+            .settings
+            .measure
+            .long_edges
+            .rejects(body.has_planar_edges);
         let result = trace::step(&span, "measure").in_scope(|| {
             if sender_metadata.is_some() {
                 // Each body of a feed is a document of its own, whatever has come before it.
@@ -205,10 +205,13 @@ impl Publisher {
             body.accept(&self.notes, |raw, crs| {
                 let (record, members, chunks) =
                     prepare_with_facts(crs, raw, origin, &self.settings)?;
-                if record.envelope.suspect {
+                if record.envelope.suspect && rejects_long_edges {
                     self.check_long_edges(raw, crs)?;
                 }
                 note_other_members(&raw.bytes, &members, &self.notes, false, |_| true);
+                if let Some(judge) = &self.judge {
+                    judge.note_properties(&raw.bytes[members.properties.unwrap_or_default()]);
+                }
                 Ok((record, chunks))
             })
         });
@@ -216,6 +219,9 @@ impl Publisher {
         let (record, chunks) = result.map_err(|mut problem| {
             if sender_metadata.is_some() && !problem.is_failure {
                 problem = with_place_in_body(problem, &body);
+            }
+            if self.judge.is_some() {
+                problem.feature_id = body.raw.id_of_rejected(&self.settings.id_rule);
             }
             let is_named = sender_metadata
                 .as_ref()
@@ -249,6 +255,13 @@ impl Publisher {
             .map(|body| Box::new(HashedBody { body, chunks }));
         Ok((event, body))
     }
+}
+
+/// Returns the problem of an edge between two longitudes that can be read both ways.
+pub fn ambiguous_edge_problem([from, to]: [f64; 2]) -> Message {
+    Setting::LongEdges.after(Setting::SuspectEdges.after(message!(
+        "the edge from longitude {from} to {to} can take the short way across ±180, or the long way; hint: for the long way, say \"suspect\", and for the short way \"cross\""
+    )))
 }
 
 /// Moves the place of a problem into its text, which is all that the sender of a feed gets.

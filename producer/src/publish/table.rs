@@ -17,13 +17,13 @@ use geoclaim_sources::{
 };
 use geoclaim_table::{Rows, description::TableDescription};
 
-pub use super::other_members::outline_of;
 use super::{
     Problem, PublishSettings, Source,
     missing_ids::MissingIds,
     other_members::note_other_members,
     prepare::{prepare_in, record_of},
 };
+pub use super::{measure::ambiguous_edge_problem, other_members::outline_of};
 use crate::IdRule;
 pub use geoclaim_sources::table::{DatabaseInput, GeometryFacts, SourceKey, unfit_problem};
 

@@ -269,9 +269,9 @@ impl Sweep {
         };
         let missing = missing.into_iter().collect::<Vec<_>>().join(", ");
         Err(Fault::configuration(message!(
-            "cannot sweep: these topics have envelopes of the store, but the sweep does not read them: {missing}{cluster_note}; \
-             hint: add them, or forget topics that were deleted"
-        )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
+            "cannot sweep: these topics have envelopes of the store, but the sweep cannot read them: {missing}{cluster_note}; \
+             hint: give each cluster its own store, and forget topics that were deleted"
+        )).about(Setting::ForgottenTopics))
     }
 
     /// Returns an error if the store has snapshots that no log reads.
@@ -283,9 +283,9 @@ impl Sweep {
         }
         let unread = unread.into_iter().collect::<Vec<_>>().join(", ");
         Err(Fault::configuration(message!(
-            "cannot sweep: these topics have snapshots in the store, but the sweep does not read them: {unread}; \
-             hint: add them to the sweep of a connection, or forget topics that were deleted"
-        )).about(Setting::AlsoTopics).about(Setting::ForgottenTopics))
+            "cannot sweep: these topics have snapshots in the store, but the sweep cannot read them: {unread}; \
+             hint: use the sweep of a connection, and forget topics that were deleted"
+        )).about(Setting::ForgottenTopics))
     }
 
     /// Returns the retention boundary. Returns an error if the bucket's lifecycle may delete bodies

@@ -21,6 +21,7 @@ use crate::{
         digests::has_outline,
         sorted::{damaged, failed},
     },
+    publishers::delete_limit::DeleteRule,
 };
 
 /// What is known about a feature of the input.
@@ -33,6 +34,8 @@ pub struct Encounter {
     pub is_repeated: bool,
     /// Whether another publisher has changed the feature since the state was read.
     pub is_stale: bool,
+    /// Whether its last change has a geometry.
+    pub has_geometry: bool,
     /// Offset of the last change in [`FeatureList::entries`], if the state has one.
     entry: Option<u64>,
 }
@@ -45,6 +48,7 @@ impl Encounter {
             self.is_repeated,
             self.is_stale,
             self.entry.is_some(),
+            self.has_geometry,
         ];
         let mut value = [0; VALUE_BYTES];
         value[0] = (0..)
@@ -65,6 +69,7 @@ impl Encounter {
             content: has(1).then(|| i64::from_le_bytes(numbers[0])),
             is_repeated: has(2),
             is_stale: has(3),
+            has_geometry: has(5),
             entry: has(4).then(|| u64::from_le_bytes(numbers[1])),
         }
     }
@@ -121,9 +126,24 @@ struct FeatureList {
     table: IdTable,
     /// Last changes, each after its length. Only changed and missing features need theirs.
     entries: ScratchFile,
-    /// Number of features that exist, and of those that the input has not had.
-    existing: u64,
-    missing: u64,
+    all: FeatureCounts,
+    with_geometry: FeatureCounts,
+}
+
+/// Numbers of known features.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FeatureCounts {
+    /// Those that the state has. The number of those with a geometry also follows [`KnownFeatures::add_sent`], and deletions.
+    pub existing: u64,
+    /// Those of them that the input has not had.
+    pub missing: u64,
+}
+
+impl FeatureCounts {
+    fn add(&mut self, is_added: bool) {
+        self.existing += u64::from(is_added);
+        self.missing += u64::from(is_added);
+    }
 }
 
 impl FeatureList {
@@ -131,8 +151,8 @@ impl FeatureList {
         Ok(Self {
             table: IdTable::new(expected, spool).map_err(failed)?,
             entries: ScratchFile::new(spool),
-            existing: 0,
-            missing: 0,
+            all: FeatureCounts::default(),
+            with_geometry: FeatureCounts::default(),
         })
     }
 
@@ -150,6 +170,7 @@ impl FeatureList {
                 Some(before) => Encounter::of_value(before),
                 None => Encounter {
                     content: entry.content,
+                    has_geometry: entry.has_geometry(),
                     entry: Some(append(&mut self.entries, entry)?),
                     ..Encounter::default()
                 },
@@ -162,8 +183,8 @@ impl FeatureList {
         });
 
         let is_added = before.map_err(failed)?.is_none() && entry.content.is_some();
-        self.existing += u64::from(is_added);
-        self.missing += u64::from(is_added);
+        self.all.add(is_added);
+        self.with_geometry.add(is_added && entry.has_geometry());
         Ok(())
     }
 }
@@ -296,11 +317,16 @@ impl KnownFeatures {
             let mut encounter = Encounter::of_slot(before);
             encounter.is_repeated = true;
             encounter.content = content;
+            encounter.has_geometry &= content.is_some();
             Ok(Some(encounter.to_value()))
         });
         let before = Encounter::of_slot(before.map_err(failed)?);
 
-        self.list.missing -= u64::from(before.is_missing());
+        self.list.all.missing -= u64::from(before.is_missing());
+        if before.has_geometry {
+            self.list.with_geometry.missing -= u64::from(before.is_missing());
+            self.list.with_geometry.existing -= u64::from(content.is_none());
+        }
         if before.is_repeated {
             self.input.add(id, before.content, -1);
         }
@@ -317,11 +343,19 @@ impl KnownFeatures {
     /// Makes an event the last change of its feature, which the input has just had with it. Later events are then
     /// compared with that, and the topic need not be read again.
     pub fn add_sent(&mut self, envelope: &Envelope) -> Result<(), Fault> {
-        let FeatureList { table, entries, .. } = &mut self.list;
+        let FeatureList {
+            table,
+            entries,
+            with_geometry,
+            ..
+        } = &mut self.list;
         let replacing = table.update(&envelope.feature_id, |before| {
             let mut encounter = Encounter::of_slot(before);
             let entry = StateEntry::sent(envelope, encounter.content);
             encounter.entry = Some(append(entries, &entry)?);
+            with_geometry.existing -= u64::from(encounter.has_geometry);
+            encounter.has_geometry = entry.has_geometry();
+            with_geometry.existing += u64::from(encounter.has_geometry);
             Ok(Some(encounter.to_value()))
         });
         replacing.map_err(failed)?;
@@ -412,12 +446,20 @@ impl KnownFeatures {
         self.list.add(&StateEntry::assumed(id), false)
     }
 
-    /// Returns how many features the state has that the input has not had, and how many it has.
-    pub fn count_missing(&self) -> (u64, u64) {
-        (self.list.missing, self.list.existing)
+    /// Returns the numbers of all features.
+    pub fn counts(&self) -> FeatureCounts {
+        self.list.all
     }
 
-    /// Returns the ids of at least `least` such features, if there are enough, with the `cursor` for
+    /// Returns the numbers of the features that count for a rule.
+    pub fn counts_for(&self, rule: DeleteRule) -> FeatureCounts {
+        match rule {
+            DeleteRule::Table => self.list.with_geometry,
+            DeleteRule::Plain(_) => self.list.all,
+        }
+    }
+
+    /// Returns the ids of at least `least` missing features, if there are enough, with the `cursor` for
     /// the next ones. That is 0 at first, and `None` at the end.
     pub fn missing(
         &self,

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     identity::joined_id,
-    read::{FOR_THE_OWNER, NoteKind, UNREADABLE_ROW, with_row_id},
+    read::{FOR_THE_OWNER, NoteKind, unreadable_row},
     table::{BatchHeads, BatchRequest, TypedBatch},
 };
 
@@ -229,7 +229,7 @@ impl<'a> LineWriter<'a> {
         }
     }
 
-    /// Returns the id of a row for a message.
+    /// Returns the id of a rejected row.
     fn shown_id(&self, row: usize) -> Option<String> {
         let columns = &self.rows.columns;
         let id_indices = match &self.file.id_columns[..] {
@@ -255,8 +255,8 @@ impl<'a> LineWriter<'a> {
         let geometry = match file.geojson(&self.geometry(row)) {
             Ok(geometry) => geometry,
             Err(problem) => {
-                let problem = with_row_id(self.shown_id(row), problem);
-                text.extend(format!("{UNREADABLE_ROW}{}}}\n", problem.to_json()).bytes());
+                text.extend(unreadable_row(self.shown_id(row), problem).bytes());
+                text.extend(b"}\n");
                 return;
             }
         };

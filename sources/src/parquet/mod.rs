@@ -537,6 +537,7 @@ mod tests {
             let lines = lines("", &rows, within).unwrap();
             let problem = crate::read::first_unreadable_row(lines[0].as_bytes())
                 .unwrap()
+                .problem
                 .to_string();
             assert!(
                 problem.starts_with("id 0: a coordinate is not a finite number"),

@@ -23,6 +23,8 @@ pub struct InputBody {
     pub wkb: Option<Bytes>,
     /// The id, version and time that the sender of a feed has set for the event.
     pub metadata: Option<Box<EventMetadata>>,
+    /// Whether it is a `geometry` of PostGIS, which takes a long edge as it is written.
+    pub has_planar_edges: bool,
     rule: CrsRule,
     /// What [`Self::accept`] removes.
     pub(crate) cut: Option<FeatureCut>,
@@ -39,6 +41,7 @@ impl InputBody {
             crs,
             wkb: None,
             metadata: None,
+            has_planar_edges: false,
             rule,
             cut: None,
             id_columns: None,

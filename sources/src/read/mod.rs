@@ -23,6 +23,7 @@ mod crs;
 mod cut;
 pub mod degrees;
 mod format;
+mod glance;
 mod nested;
 mod notes;
 mod object_ids;
@@ -62,7 +63,7 @@ pub(crate) fn damaged() -> Message {
     message!("it is damaged, or a value is out of range; hint: write the file again")
 }
 
-/// Start of the line for a row that cannot become a feature. The cause and a brace follow.
+/// Start of the line for a row that cannot become a feature. Its id, its cause and a brace follow.
 pub(crate) const UNREADABLE_ROW: &str = r#"{"unreadable":"#;
 
 /// Advice for a faulty row. The user often has the data from someone else.
@@ -77,12 +78,25 @@ pub(crate) fn with_row_id(id: Option<String>, problem: impl ToMessage) -> Messag
     }
 }
 
+/// Returns the line for a row that cannot become a feature, without its last brace.
+pub(crate) fn unreadable_row(id: Option<String>, problem: impl ToMessage) -> String {
+    let json = serde_json::Value::from(id.clone());
+    format!(
+        r#"{UNREADABLE_ROW}{json},"cause":{}"#,
+        with_row_id(id, problem).to_json()
+    )
+}
+
 /// Returns why a row is no feature, if the text of [`Source::open`](crate::source::Source::open) has such a row.
-pub fn first_unreadable_row(text: &[u8]) -> Option<Message> {
+pub fn first_unreadable_row(text: &[u8]) -> Option<ReadProblem> {
     let mut lines = text.split(|byte| *byte == b'\n');
-    let rest = lines.find_map(|line| line.strip_prefix(UNREADABLE_ROW.as_bytes()))?;
-    let cause = Message::from_json(rest.strip_suffix(b"}").unwrap_or(rest));
-    Some(cause.unwrap_or_else(damaged))
+    let line = lines.find(|line| line.starts_with(UNREADABLE_ROW.as_bytes()))?;
+    let value_of = |name| member(line, 0..line.len(), name).map(|range| &line[range]);
+    let cause = value_of("cause").and_then(Message::from_json);
+    Some(ReadProblem {
+        feature_id: value_of("unreadable").and_then(|id| serde_json::from_slice(id).ok()),
+        ..ReadProblem::new(SourceLocation::default(), cause.unwrap_or_else(damaged))
+    })
 }
 
 /// Part of the input that becomes one body.
@@ -241,6 +255,8 @@ pub struct ReadProblem {
     /// Whether the system could not read the source, or write a temporary file. Otherwise, the
     /// content is damaged or invalid.
     pub is_failure: bool,
+    /// Id of the feature that it concerns, if that is known.
+    pub feature_id: Option<Box<str>>,
 }
 
 impl ReadProblem {
@@ -250,6 +266,7 @@ impl ReadProblem {
             place,
             problem: problem.to_message(),
             is_failure: false,
+            feature_id: None,
         }
     }
 }

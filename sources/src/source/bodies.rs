@@ -147,7 +147,7 @@ impl Iterator for SourceBodies {
         };
 
         match &self.table {
-            Some(table) => item = locate_in_table(item, table),
+            Some(table) => item = locate_in_table(item, table, &self.run.id_rule),
             None => self.count_invalid(&item),
         }
         Some(item.and_then(|raw| self.check_and_build_body(raw, crs, None)))
@@ -276,6 +276,9 @@ impl SourceBodies {
             None => {}
         }
         body.wkb = wkb;
+        body.has_planar_edges = self.table.as_ref().is_some_and(|table| {
+            table.database_input.is_some() && table.geometries.edges.is_none()
+        });
         body.id_columns.clone_from(&self.id_columns);
         body.object_ids = self
             .table
@@ -284,6 +287,7 @@ impl SourceBodies {
 
         degrees_check.map_err(|problem| ReadProblem {
             problem: body.with_id(problem.problem),
+            feature_id: body.raw.id_of_rejected(&self.run.id_rule),
             ..problem
         })?;
         Ok(body)
@@ -336,7 +340,7 @@ impl SourceBodies {
             let is_line = rows.id(row).is_empty();
             if is_line {
                 let bytes = lines.next()?;
-                let raw = locate_in_table(Ok(RawBody { bytes, place }), &table);
+                let raw = locate_in_table(Ok(RawBody { bytes, place }), &table, &self.run.id_rule);
                 let wkb = rows.geometry(row).map(Bytes::copy_from_slice);
                 bodies.push(raw.and_then(|raw| self.check_and_build_body(raw, table.crs, wkb)));
             } else if let Err(problem) = self.add_id(|| Some(rows.id(row).to_owned())) {
@@ -385,7 +389,8 @@ impl SourceBodies {
         }
         let table = self.table.clone().unwrap_or_default();
         Ok(rows.map(move |row| {
-            self.check_and_build_body(locate_in_table(row, &table)?, table.crs, None)
+            let raw = locate_in_table(row, &table, &self.run.id_rule)?;
+            self.check_and_build_body(raw, table.crs, None)
         }))
     }
 
@@ -468,6 +473,7 @@ impl SourceBodies {
 fn locate_in_table(
     item: Result<RawBody, ReadProblem>,
     table: &TableFacts,
+    rule: &IdRule,
 ) -> Result<RawBody, ReadProblem> {
     let row_of = |place: SourceLocation| SourceLocation::in_table(place.index, table.has_all_rows);
     let problem = match item {
@@ -475,7 +481,21 @@ fn locate_in_table(
             if raw.bytes.starts_with(UNREADABLE_ROW.as_bytes())
                 && let Some(cause) = first_unreadable_row(&raw.bytes)
             {
-                ReadProblem::new(raw.place, cause)
+                // The reader has taken the id from the key, or from whole columns.
+                let is_column = |name: &String| {
+                    table
+                        .schema
+                        .columns
+                        .iter()
+                        .any(|column| column.name == *name)
+                };
+                let is_of_rule = !matches!(rule, IdRule::Index | IdRule::Content)
+                    && rule.columns().iter().all(is_column);
+                ReadProblem {
+                    place: raw.place,
+                    feature_id: cause.feature_id.filter(|_| is_of_rule),
+                    ..cause
+                }
             } else {
                 return Ok(RawBody {
                     place: row_of(raw.place),

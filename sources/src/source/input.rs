@@ -261,11 +261,11 @@ impl Source {
         &self.name
     }
 
-    /// Returns `SCHEMA.TABLE` if the source is a whole table of a database.
-    pub fn database_table(&self) -> Option<&str> {
+    /// Returns the name of the database and `SCHEMA.TABLE`, if the source is a whole table of a database.
+    pub fn database_table(&self) -> Option<(&str, &str)> {
         #[cfg(feature = "postgis")]
         if let Some(address) = &self.table_address {
-            return Some(&address.name);
+            return Some((&address.database_name, &address.name));
         }
         None
     }

@@ -2,14 +2,16 @@
 
 use std::{io, sync::mpsc};
 
-use geoclaim_common::{Message, ToMessage, values::Cell};
+use geoclaim_common::{ToMessage, values::Cell};
 use geoclaim_geometry::wkb::{ConvertedGeometry, SoundGeometry};
 
 use super::{
     batches::{BatchSender, Batches},
     typed::{BatchBuilder, TypedBatch, TypedBatches},
 };
-use crate::read::{InputNotes, NO_FEATURES, NoteKind, ReadProblem, UNREADABLE_ROW, damaged};
+use crate::read::{
+    InputNotes, NO_FEATURES, NoteKind, ReadProblem, damaged, unreadable_row, with_row_id,
+};
 
 /// Number of batches by which the thread can be ahead of its reader.
 const AHEAD: usize = 2;
@@ -232,16 +234,16 @@ impl<'a> FeatureWriter<'a> {
     }
 
     /// Ends a row that cannot become a feature. The publisher rejects it, so its last state stays.
-    pub(crate) fn reject(&mut self, problem: &Message) -> io::Result<()> {
+    pub(crate) fn reject(&mut self, id: Option<String>, problem: impl ToMessage) -> io::Result<()> {
         self.properties.clear();
         self.has_not_finite = false;
         if let Some(sink) = self.sink() {
-            return sink.add(Err(ReadProblem::new(Default::default(), problem)));
+            return sink.add(Err(ReadProblem::new(
+                Default::default(),
+                with_row_id(id, problem),
+            )));
         }
-        self.line(|text| {
-            text.extend(UNREADABLE_ROW.as_bytes());
-            text.extend(problem.to_json().as_bytes());
-        })
+        self.line(|text| text.extend(unreadable_row(id, problem).bytes()))
     }
 
     /// Adds a line. `write` appends it up to its last brace.

@@ -102,9 +102,7 @@ impl EraseSweeps<'_> {
     /// Opens a sweep that reads all topics which the store has now, with all their snapshots and releases.
     async fn open(&self) -> Result<OpenSweep, Fault> {
         let mut referrers = self.referrers.clone();
-        referrers
-            .also_topics
-            .extend(self.erasure.store_topics().await?);
+
         referrers.forgotten_topics.clear();
         referrers.keep_events = Some(Duration::MAX);
         referrers.keep_releases = KeepReleases::Forever;

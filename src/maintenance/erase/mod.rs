@@ -195,21 +195,16 @@ impl Erasure {
 
     /// Returns the existing topics that use the store.
     async fn store_topics(&self) -> Result<Vec<String>, Fault> {
-        let place = self.job.connection.place();
-        #[cfg(feature = "gpkg")]
-        if let Some(directory) = place.directory() {
-            return directory.topics();
-        }
-
-        let mut existing = BTreeSet::new();
-        for listed in &topics(&self.store).await? | &states(&self.store).await? {
-            // The store lists a topic by its name, or as `TOPIC@CLUSTER`. A local one has a colon.
-            let name = listed.split('@').next().unwrap_or_default();
-            if !name.contains(':') && place.has_topic(name).await? {
-                existing.insert(name.to_owned());
+        let connection = &self.job.connection;
+        match connection.place() {
+            #[cfg(feature = "kafka")]
+            TopicPlace::Kafka(_) => {
+                super::referrers::existing_topics(connection, &self.store, &[]).await
             }
+            #[cfg(feature = "gpkg")]
+            TopicPlace::Local(directory) => directory.topics(),
+            _ => Ok(Vec::new()),
         }
-        Ok(Vec::from_iter(existing))
     }
 
     /// Says for what the job waits, and sleeps.

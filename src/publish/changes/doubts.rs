@@ -7,11 +7,20 @@ use geoclaim_shard::plumbing::KnownFeatures;
 use super::{FilterState, MetEvent};
 
 /// What a filter has found in a whole input so far.
-pub(super) struct InputDoubts {
+#[derive(Clone, Debug, Default)]
+pub(in crate::publish) struct InputFindings {
     /// Number of features that the state has with a geometry, and the input without one.
-    pub(super) lost_geometries: u64,
+    pub(in crate::publish) lost_geometries: u64,
+    /// Number of features that the input has with a geometry, and the state without one or not at all.
+    pub(in crate::publish) new_geometries: u64,
+    /// Number of features that the state lacks.
+    pub(in crate::publish) new_features: u64,
     /// First id with two contents between which nothing decides.
-    pub(super) ambiguous_id: Option<String>,
+    pub(in crate::publish) ambiguous_id: Option<String>,
+}
+
+pub(super) struct InputDoubts {
+    pub(super) findings: InputFindings,
     /// Contents of the events that have a version or an id of their own, by that and their feature.
     distinct_events: KnownFeatures,
 }
@@ -19,8 +28,7 @@ pub(super) struct InputDoubts {
 impl InputDoubts {
     pub(super) fn new(spool: &Spool) -> Result<Self, Fault> {
         Ok(Self {
-            lost_geometries: 0,
-            ambiguous_id: None,
+            findings: InputFindings::default(),
             distinct_events: KnownFeatures::empty(spool)?,
         })
     }
@@ -37,19 +45,26 @@ impl FilterState {
         Ok(entry.is_some_and(|entry| entry.loses_geometry_by(event.envelope)))
     }
 
-    /// Counts a lost geometry. Notes an event whose content differs from an earlier one of its feature, unless its
+    /// Counts what is lost or new. Notes an event whose content differs from an earlier one of its feature, unless its
     /// version says which of them counts, or its id if the source `names_events`.
     pub(super) async fn note_doubts(
         &mut self,
         event: &MetEvent<'_>,
         names_events: bool,
     ) -> Result<(), Fault> {
-        self.doubts.lost_geometries += u64::from(self.loses_geometry(event)?);
+        self.doubts.findings.lost_geometries += u64::from(self.loses_geometry(event)?);
 
         let MetEvent {
             encounter, content, ..
         } = *event;
         let envelope = &*event.envelope;
+        if !encounter.is_repeated {
+            let findings = &mut self.doubts.findings;
+            findings.new_features += u64::from(encounter.content.is_none());
+            findings.new_geometries +=
+                u64::from(envelope.bbox.is_some() && !encounter.has_geometry);
+        }
+
         let id = &envelope.feature_id;
         let event_id = names_events.then_some(&*envelope.event_id);
         let version = envelope.version.map(|version| version.to_string());
@@ -60,7 +75,9 @@ impl FilterState {
                 .meet(&format!("{id}\0{mark}"), content)?,
             None => encounter,
         };
-        if !earlier.is_repeated || earlier.content == content || self.doubts.ambiguous_id.is_some()
+        if !earlier.is_repeated
+            || earlier.content == content
+            || self.doubts.findings.ambiguous_id.is_some()
         {
             return Ok(());
         }
@@ -71,7 +88,7 @@ impl FilterState {
             _ => false,
         };
         if !is_equal {
-            self.doubts.ambiguous_id = Some(id.clone());
+            self.doubts.findings.ambiguous_id = Some(id.clone());
         }
         Ok(())
     }

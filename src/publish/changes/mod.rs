@@ -16,7 +16,8 @@ use geoclaim_producer::{
     publish::{ChangeFilter, FilterAction, FilterDecision},
 };
 use geoclaim_shard::plumbing::{
-    CurrentState, Encounter, KnownFeatures, NoticeList, StateEntry, StateReader, Worker, content_of,
+    CurrentState, DeleteRule, Encounter, FeatureCounts, KnownFeatures, NoticeList, StateEntry,
+    StateReader, Worker, content_of,
 };
 use serde::Serialize;
 use tokio::sync::Mutex;
@@ -25,6 +26,7 @@ use super::{PublishJob, topic::OpenTopic, writer::not_the_writer};
 use crate::{Notice, StateProgress};
 use class::{EventClass, classify};
 use doubts::InputDoubts;
+pub(super) use doubts::InputFindings;
 
 /// Time after which a job that is not the whole dataset polls for records of other publishers. It
 /// can read a pipe for years.
@@ -78,10 +80,11 @@ pub(super) enum FilterKind {
         sent_ids: parking_lot::Mutex<HashSet<String>>,
     },
     /// Meets a feature again with each edit, and compares that with its last event. A lost geometry counts as a
-    /// deletion, so it is deferred unless its id is `released`.
+    /// deletion, so it is deferred unless its id is `released`. A trial sends nothing, and defers each change of a feature.
     #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
     Follow {
         released: Arc<parking_lot::Mutex<HashSet<String>>>,
+        is_trial: bool,
     },
 }
 
@@ -152,11 +155,12 @@ impl StateFilter {
         topic: &OpenTopic,
     ) -> Result<Arc<Self>, Fault> {
         let doubts = InputDoubts::new(topic.progress.spool())?;
+        let is_trial = matches!(kind, FilterKind::Follow { is_trial: true, .. });
         Ok(Arc::new(Self {
             kind,
             keeps_ids: job.settings.event_properties.id.is_some(),
             resends: job.resends,
-            is_dry_run: job.is_dry_run,
+            is_dry_run: job.is_dry_run || is_trial,
             progress: topic.progress.clone(),
             notices: topic.notices.clone(),
             counts: Default::default(),
@@ -219,10 +223,14 @@ impl StateFilter {
         self.kind.compares().then(|| *self.counts.lock())
     }
 
-    /// Returns how many features of a whole input have lost their geometry, and an id that has two contents.
-    pub(super) async fn doubts(&self) -> (u64, Option<String>) {
-        let doubts = &self.inner.lock().await.doubts;
-        (doubts.lost_geometries, doubts.ambiguous_id.clone())
+    /// Returns what a whole input has shown so far.
+    pub(super) async fn findings(&self) -> InputFindings {
+        self.inner.lock().await.doubts.findings.clone()
+    }
+
+    /// Returns the numbers of the known features that count for a rule.
+    pub(super) async fn feature_counts(&self, rule: DeleteRule) -> Result<FeatureCounts, Fault> {
+        Ok(self.inner.lock().await.features()?.counts_for(rule))
     }
 
     /// Says which changes their versions or their event ids have hidden.
@@ -375,7 +383,7 @@ impl StateFilter {
                 inner.note_doubts(event, self.keeps_ids).await?;
                 return Ok(FilterAction::Send);
             }
-            FilterKind::Follow { released } => {
+            FilterKind::Follow { released, .. } => {
                 event.encounter.is_repeated = false;
                 if inner.loses_geometry(event)? && !released.lock().contains(id) {
                     inner.keep_as_it_was(event)?;
@@ -389,11 +397,14 @@ impl StateFilter {
         } else {
             self.needs_unnamed(inner, event).await?
         };
-        if !is_needed || self.is_dry_run {
-            return Ok(FilterAction::Skip);
-        }
-        if let FilterKind::Follow { .. } = self.kind {
-            inner.features()?.add_sent(event.envelope)?;
+        match self.kind {
+            _ if !is_needed => return Ok(FilterAction::Skip),
+            FilterKind::Follow { is_trial: true, .. } if event.encounter.content.is_some() => {
+                return Ok(FilterAction::Defer);
+            }
+            _ if self.is_dry_run => return Ok(FilterAction::Skip),
+            FilterKind::Follow { .. } => inner.features()?.add_sent(event.envelope)?,
+            _ => {}
         }
         Ok(FilterAction::Send)
     }

@@ -6,15 +6,15 @@ use std::{sync::Arc, time::Duration};
 
 use geoclaim_common::{FaultKind, clock::Stopwatch};
 use geoclaim_producer::{history::write_feature_list, plumbing::FollowSetback};
-use geoclaim_shard::plumbing::span;
+use geoclaim_shard::plumbing::{DeleteRule, span};
 
 use super::{
     TableRounds,
-    hold::DeletionHold,
+    losses::Losses,
     open::open_list,
     view::{Comparison, ROUTINE, RecordCount, TableView},
 };
-use crate::publish::{columns::TopicColumns, upkeep::confirm};
+use crate::publish::{columns::TopicColumns, source_check::check_database, upkeep::confirm};
 
 /// Cost that even the comparison of an empty table counts.
 const LEAST_COST: Duration = Duration::from_millis(500);
@@ -34,13 +34,19 @@ impl TableRounds {
 
         let topic_writer = &self.topic.topic_writer;
         let entry = topic_writer.enter().await?;
-        let stores_early = true;
+        let other_database = entry
+            .database
+            .clone()
+            .filter(|name| name != self.table.database_name());
+        if entry.database.is_none() {
+            self.store_database().await?;
+        }
+        let stores_early = other_database.is_none();
         let mut columns = TopicColumns::new(&self.job, topic_writer, &entry, stores_early);
         columns.named = Arc::clone(&self.named_columns);
         // The deletions that another follower has held back, or this one before a restart, keep waiting.
-        if let Some(held) = entry.held {
-            self.hold
-                .get_or_insert_with(|| DeletionHold::new(held.existing));
+        if entry.held != self.losses.summary() {
+            self.losses = Losses::new(self.job.delete_limit, entry.held.as_ref());
         }
 
         let list = open_list(&self.table).await?;
@@ -50,6 +56,7 @@ impl TableRounds {
         Ok(TableView {
             list,
             columns,
+            other_database,
             age: Stopwatch::start(),
             comparison: Some(Comparison {
                 is_routine: cause == ROUTINE,
@@ -57,10 +64,38 @@ impl TableRounds {
             }),
             publisher: None,
             records: RecordCount::new(&now),
-            existing: 0,
+            size: 0,
             lost_geometries: Default::default(),
             released_geometries: Arc::default(),
         })
+    }
+
+    async fn store_database(&self) -> Result<(), FollowSetback> {
+        let name = self.table.database_name();
+        let file = &self.topic.topic_writer.file;
+        file.update(|entry| entry.database = Some(name.to_owned()))
+            .await?;
+        Ok(())
+    }
+
+    /// Refuses the table of another database if it differs too much. Otherwise lets a real comparison begin.
+    pub(super) async fn end_trial(&mut self, view: &mut TableView) -> Result<(), FollowSetback> {
+        let limit = self.job.delete_limit;
+        let counts = self
+            .filter(view)
+            .await?
+            .feature_counts(DeleteRule::Plain(limit))
+            .await?;
+        let names = [
+            view.other_database.as_deref(),
+            Some(self.table.database_name()),
+        ];
+        check_database(names, view.gone_count() as u64, counts.existing, limit)?;
+
+        self.store_database().await?;
+        Err(FollowSetback::Outdated(
+            "the table is now that of another database",
+        ))
     }
 
     /// Writes a snapshot if the comparison has sent anything, and checks that the state then equals the table.
@@ -77,11 +112,11 @@ impl TableRounds {
             return Ok(());
         };
 
-        if self.hold.is_none() && has_feature_list {
+        if self.losses.is_empty() && has_feature_list {
             let topic = self.job.connection.topic_name();
             write_feature_list(&self.topic.store, topic, &Default::default()).await?;
         }
-        if self.hold.is_none() && (view.records.sent > 0 || lacks_state) {
+        if self.losses.is_empty() && (view.records.sent > 0 || lacks_state) {
             let publisher = self.take_publisher(view).await?;
             let _permit = self.shared.permits(view.list.count()).acquire_owned().await;
             if let Err(fault) = confirm(&self.topic.upkeep(), &publisher.filter, lacks_state).await

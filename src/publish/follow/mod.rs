@@ -5,12 +5,12 @@
 //! the state. So forgetting the view repairs whatever has happened.
 //!
 //! `open` has the refusals, this file the lease and the failures, and `round` the steps of a round. Those are in
-//! `comparison`, `publisher`, `rows` and `gone`. `hold` has the deletions that wait. `tables` supervises one or several of
+//! `comparison`, `publisher`, `rows` and `gone`. `losses` has the deletions that wait. `tables` supervises one or several of
 //! these jobs, and `shared` has what they have in common.
 
 mod comparison;
 mod gone;
-mod hold;
+mod losses;
 mod open;
 mod pace;
 mod publisher;
@@ -35,7 +35,7 @@ use tokio::sync::Mutex;
 
 use super::{PublishJob, topic::OpenTopic};
 use crate::Notice;
-use hold::DeletionHold;
+use losses::Losses;
 use pace::{RepeatPause, ScanBudget};
 use shared::SharedResources;
 pub use status::Followed;
@@ -84,8 +84,7 @@ struct TableRounds {
     rejected: HashMap<String, String>,
     /// The undecided columns that a notice has named.
     named_columns: Arc<parking_lot::Mutex<BTreeSet<String>>>,
-    /// `None` while no deletions wait.
-    hold: Option<DeletionHold>,
+    losses: Losses,
     status: FollowerStatus,
     /// Number of failures since the last round.
     failures: u32,

@@ -13,7 +13,7 @@ use geoclaim_shard::{
 };
 
 use super::{
-    FollowerStatus, RepeatPause, SharedResources, TableRounds,
+    FollowerStatus, Losses, RepeatPause, SharedResources, TableRounds,
     tables::{TableFollower, TableStart},
 };
 use crate::{
@@ -29,8 +29,8 @@ impl PublishJob {
     /// After each `interval`, it asks whether anything has committed, and then looks for changed rows. It looks
     /// less often if that would take over a tenth of a core of the database. The program takes 50 ms.
     /// A row that cannot be published keeps its last form, and goes to [`on_problem`](Self::on_problem) once.
-    /// Beyond the [limit](Self::max_delete), it holds its deletions back until they are within it again, or
-    /// are [confirmed](crate::Connection::confirm_deletions).
+    /// The deletion of many rows waits until none has returned for a minute. Beyond the [limit](Self::max_delete), it
+    /// then waits until it is within that again, or is [confirmed](crate::Connection::confirm_deletions).
     ///
     /// # Errors
     /// The errors of [`open`](Self::open). [`FaultKind::Configuration`](crate::FaultKind::Configuration) also
@@ -153,7 +153,7 @@ impl TableRounds {
             row_count: 0,
             since_check: Stopwatch::start(),
             named_columns: Arc::default(),
-            hold: None,
+            losses: Losses::new(job.delete_limit, None),
             job,
             table,
             shared,

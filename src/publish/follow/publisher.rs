@@ -27,13 +27,13 @@ impl PatchBases for StateFilter {
 }
 
 impl TableRounds {
-    /// Lets the view have a publisher.
-    pub(super) async fn prepare_publisher(
+    /// Lets the view have a publisher, and returns the filter of that.
+    pub(super) async fn filter(
         &mut self,
         view: &mut TableView,
-    ) -> Result<(), FollowSetback> {
-        view.publisher = Some(self.take_publisher(view).await?);
-        Ok(())
+    ) -> Result<Arc<StateFilter>, FollowSetback> {
+        let publisher = self.take_publisher(view).await?;
+        Ok(Arc::clone(&view.publisher.insert(publisher).filter))
     }
 
     /// Takes the publisher out of the view. The caller puts it back only when its filter agrees with the topic
@@ -60,6 +60,7 @@ impl TableRounds {
         }
         let kind = FilterKind::Follow {
             released: Arc::clone(&view.released_geometries),
+            is_trial: view.other_database.is_some(),
         };
         let filter = StateFilter::new(kind, &self.job, &self.topic)?;
         let is_complete = filter.read_state(Some(state)).await?;
@@ -69,6 +70,7 @@ impl TableRounds {
         let has_feature_list = !listed_ids.is_empty();
         let row_ids = view.list.ids();
         let rejected_ids: Vec<_> = self.rejected.keys().cloned().collect();
+        let rule = self.losses.rule;
         let finding = filter.with_features(move |features, _| {
             listed_ids.iter().try_for_each(|id| features.assume(id))?;
             keep_rows(features, row_ids)?;
@@ -79,7 +81,7 @@ impl TableRounds {
                     missing.push(id);
                 }
             }
-            Ok((missing, features.count_missing().1))
+            Ok((missing, features.counts_for(rule).existing))
         });
         let (missing, existing) = finding.await?;
         view.list.add_gone(missing);
@@ -90,7 +92,7 @@ impl TableRounds {
             comparison.lacks_state |= !is_complete;
             comparison.has_feature_list = has_feature_list;
             if view.records.sent == 0 {
-                view.existing = existing;
+                view.size = existing.saturating_sub(self.losses.counted());
             }
         }
 

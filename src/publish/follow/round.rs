@@ -53,9 +53,10 @@ impl TableRounds {
 
     /// Returns the time until a round must check more than the marks of the rows.
     fn until_check(&self) -> Duration {
-        let interval = match self.hold {
-            Some(_) => CHECK_INTERVAL,
-            None => self.shared.check_interval(),
+        let interval = if self.losses.is_empty() {
+            self.shared.check_interval()
+        } else {
+            CHECK_INTERVAL
         };
         interval
             .max(self.shared.interval)
@@ -100,9 +101,6 @@ impl TableRounds {
             return Err(FollowSetback::Outdated(ROUTINE));
         }
 
-        if view.comparison.is_none() && view.list.gone().is_empty() {
-            view.existing = view.list.count();
-        }
         let is_check_due = self.until_check().is_zero();
         let may_probe = self.shared.tables > 1 && !is_check_due;
         let updating = blocking(move || Ok((view.list.update(may_probe), view)));
@@ -123,11 +121,8 @@ impl TableRounds {
             tracing::warn!("the rounds succeed again");
         }
         let topic = self.job.connection.topic_name();
-        let refusal = self
-            .hold
-            .as_ref()
-            .map(|hold| hold.refusal(self.job.delete_limit, topic));
-        self.status.end_round(self.rejected.len(), refusal);
+        let waiting = self.losses.cause(view.size, topic);
+        self.status.end_round(self.rejected.len(), waiting);
         Ok(())
     }
 
@@ -137,8 +132,7 @@ impl TableRounds {
         view: &mut TableView,
         is_check_due: bool,
     ) -> Result<(), FollowSetback> {
-        let has_new_deletions = self.hold.is_none()
-            && !(view.list.gone().is_empty() && view.lost_geometries.is_empty());
+        let has_new_deletions = view.gone_count() != self.losses.len();
         let has_changes = view.list.has_batch() || has_new_deletions || view.comparison.is_some();
         if !has_changes && !is_check_due {
             return Ok(());
@@ -155,7 +149,7 @@ impl TableRounds {
                 .comparison
                 .as_ref()
                 .is_some_and(|comparison| comparison.is_routine);
-            self.prepare_publisher(view).await?;
+            self.filter(view).await?;
         }
         let gone = view.list.gone();
         self.rejected.retain(|id, _| !gone.contains(id));
@@ -165,14 +159,19 @@ impl TableRounds {
             .retain(|id| !gone.contains(id));
 
         let published = self.publish_due_rows(view).await;
+        if view.other_database.is_some() {
+            published?;
+            return self.end_trial(view).await;
+        }
         // Rows that the database cannot give delay no deletion. Without a publisher, the count of records is in doubt.
         let can_delete = match &published {
             Ok(()) => true,
             Err(FollowSetback::Failed(_)) => view.publisher.is_some(),
             Err(_) => false,
         };
-        if can_delete && (self.hold.is_none() || is_check_due || view.comparison.is_some()) {
-            self.delete_gone(view).await?;
+        if can_delete && (has_changes || !self.losses.is_empty()) {
+            self.delete_gone(view, is_check_due || view.comparison.is_some())
+                .await?;
         }
         published?;
 

@@ -35,7 +35,7 @@ impl TableRounds {
     async fn publish_batch(&mut self, view: &mut TableView) -> Result<(), FollowSetback> {
         let started = Stopwatch::start();
         // First, because reading the state needs a permit too.
-        self.prepare_publisher(view).await?;
+        self.filter(view).await?;
         let mut batch = view.list.next_batch();
         let mut budgets = Arc::clone(&self.shared.memory);
         let mut _permit = None;
@@ -52,7 +52,7 @@ impl TableRounds {
         let (run, options, notes) = publisher.engine.begin_batch();
         let (rows, batch) = blocking(move || Ok((batch.read(run, options, &notes), batch))).await?;
         // A request for all columns holds for those of the first reading, which has stored them, and not for later ones.
-        self.job.forgets_columns &= rows.is_err();
+        self.job.forgets_columns &= rows.is_err() || view.other_database.is_some();
 
         let published = match rows {
             Ok(rows) => {

@@ -88,13 +88,14 @@ impl FollowerStatus {
         *self.since_complete.lock() = Stopwatch::start();
     }
 
-    /// Counts a round. With the `refusal` of its deletions, it is incomplete.
-    pub(super) fn end_round(&mut self, rejected_rows: usize, refusal: Option<Fault>) {
+    /// Counts a round. It is incomplete if deletions are `waiting`, but overdue only if they exceed the limit.
+    pub(super) fn end_round(&mut self, rejected_rows: usize, waiting: Option<(Fault, bool)>) {
+        let (refusal, exceeds_limit) = waiting.unzip();
         self.followed.rounds += 1;
         self.followed.rejected = rejected_rows as u64;
         self.followed.complete = refusal.is_none() && rejected_rows == 0;
         self.rejected_rows.set(rejected_rows as f64);
-        if refusal.is_none() {
+        if exceeds_limit != Some(true) {
             self.reset_age();
         }
         match &refusal {

@@ -20,18 +20,32 @@ pub(super) const FOREIGN_RECORDS: &str = "the topic has changed without this job
 pub(super) struct TableView {
     pub(super) list: RowList,
     pub(super) columns: TopicColumns,
+    /// The database that the topic is of, if that is another one. The view is then a *trial*, which sends nothing, and
+    /// takes each changed row for a lost geometry.
+    pub(super) other_database: Option<String>,
     pub(super) age: Stopwatch,
     /// `None` once the comparison has ended.
     pub(super) comparison: Option<Comparison>,
     /// `None` until the state is read, and after a batch that its filter has seen and the topic may lack.
     pub(super) publisher: Option<Box<RowPublisher>>,
     pub(super) records: RecordCount,
-    /// Number of features before the rows that are gone went. Rows that come meanwhile must not raise the limit.
-    pub(super) existing: u64,
+    /// Number of the rows that count for the limit, after the last round.
+    pub(super) size: u64,
     /// Keys of the rows that have lost their geometry, by their ids. That counts as a deletion.
     pub(super) lost_geometries: HashMap<String, Box<str>>,
     /// Ids of those that are read again, and then sent. The filter reads them.
     pub(super) released_geometries: Arc<Mutex<HashSet<String>>>,
+}
+
+impl TableView {
+    /// Returns the number of the features whose rows or geometries are gone.
+    pub(super) fn gone_count(&self) -> usize {
+        self.list.gone().len() + self.lost_geometries.len()
+    }
+
+    pub(super) fn is_gone(&self, id: &str) -> bool {
+        self.list.gone().contains(id) || self.lost_geometries.contains_key(id)
+    }
 }
 
 /// Publishes the batches of a table.

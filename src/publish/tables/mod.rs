@@ -115,6 +115,7 @@ impl PublishJob {
             deleted: self.deleted.clone(),
             writer: self.writer.clone(),
             table_name: None,
+            database_name: None,
             columns: self.columns.clone(),
             on_problem: self.on_problem.clone(),
             ..*self
@@ -247,9 +248,10 @@ impl TablePlan {
             let topic = job.connection.topic_name().to_owned();
             let opening = async {
                 let source = blocking(move || input.source().map_err(about_tables)).await?;
+                job.take_names(&source);
                 // A consumer finds the topic by the file of its writer.
                 job.writer
-                    .get_or_insert_with(|| source.database_table().unwrap_or(FILES).to_owned());
+                    .get_or_insert_with(|| job.table_name.as_deref().unwrap_or(FILES).to_owned());
                 job.input = JobInput::Sources(SourceList::new(std::iter::once(source)));
                 job.open().await
             };

@@ -187,10 +187,13 @@ struct DeletionArgs {
     delete_missing: bool,
     /// With --delete-missing, send nothing if more features than this are missing or have lost their
     /// geometry: a number, or a percentage such as 10% or 10percent. A follower holds back only its
-    /// deletions. With --tables, repeat it as TABLE=LIMIT to give a table its own limit [default: 10% or
-    /// ten features, whichever is more, but at most half]
+    /// deletions. With --tables, repeat it as TABLE=LIMIT to give a table its own limit [default: ten, or a tenth; a table may also
+    /// replace half of its rows]
     #[arg(long, value_name = "N|N%", requires = "delete_missing", value_parser = given_limit)]
     max_delete: Vec<GivenLimit>,
+    /// With --delete-missing, accept a file that lacks a column which each published feature has
+    #[arg(long, requires = "delete_missing")]
+    allow_schema_change: bool,
     /// With --delete-missing, also delete the rows that PostgreSQL's row-level security hides from
     /// your role
     #[arg(long, requires = "delete_missing")]
@@ -376,6 +379,7 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         delete_time,
         delete_missing,
         max_delete,
+        allow_schema_change,
         accept_row_security,
     } = &args.deletions;
     args.input.check_crs()?;
@@ -413,6 +417,7 @@ fn job_of_files(args: &PublishArgs) -> Result<(PublishJob, Option<InputSize>), F
         .publish(sources)
         .delete_with(delete, metadata)
         .when(*delete_missing, PublishJob::delete_missing)
+        .when(*allow_schema_change, PublishJob::allow_schema_change)
         .when(*accept_row_security, PublishJob::accept_row_security)
         .given(limit.map(|(_, limit)| *limit), PublishJob::max_delete)
         // A follower logs each problem, also after the first ten.

@@ -312,10 +312,16 @@ impl PushJob {
         }
 
         let has_chosen_ids = true;
+        // No database says what the list of deletions has.
+        let is_database = false;
         Ok(ExaminedTable {
-            violations: self
-                .guards
-                .violations(&old.name, &comparison, Vec::new(), has_chosen_ids),
+            violations: self.guards.violations(
+                &old.name,
+                &comparison,
+                Vec::new(),
+                has_chosen_ids,
+                is_database,
+            ),
             is_declared: false,
             description: None,
             rows: Some(ComparedRows {

@@ -204,6 +204,10 @@ impl PushJob {
                 &comparison,
                 breaks.unwrap_or_default(),
                 has_chosen_ids,
+                facts
+                    .sources
+                    .iter()
+                    .any(|source| source.database_input.is_some()),
             ),
             is_declared: facts.sources.iter().any(|source| source.schema.is_some()),
             description: None,

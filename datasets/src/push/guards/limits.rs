@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use geoclaim_common::{Fault, FaultKind, Message, Setting, ToMessage};
-use geoclaim_shard::plumbing::{DeleteLimit, is_within_limit};
+use geoclaim_shard::plumbing::{DeleteLimit, DeleteRule, Turnover};
 
 use super::refusals::{NAMED, OF_INPUT, of_table};
 use crate::{base::selection::listed, release::TableComparison};
@@ -112,18 +112,30 @@ impl Guards {
         comparison: &TableComparison,
         breaks: Vec<String>,
         has_chosen_ids: bool,
+        is_database: bool,
     ) -> Vec<GuardViolation> {
         let limits = self.of_tables.get(table).copied().unwrap_or_default();
         let mut violations = self.of_schema(breaks);
 
-        if let Some(cause) =
-            Self::excess_deletions(limits.max_delete.unwrap_or(self.max_delete), comparison)
-        {
+        let rule = DeleteRule::new(limits.max_delete.unwrap_or(self.max_delete), is_database);
+        let turnover = Self::turnover(rule, comparison);
+        if !rule.allows(turnover) {
             let counts = comparison.counts;
             // All features are deleted and others added, which suggests that only the ids differ.
             if counts.deleted == comparison.existing && counts.added > 0 {
                 violations.push(GuardViolation::of_new_ids(has_chosen_ids));
             }
+            let Turnover { before, gone, .. } = turnover;
+            let detail = match comparison.lost_geometries {
+                0 => String::new(),
+                lost => format!(" (of {lost}, only the geometry)"),
+            };
+            let advice = rule
+                .key_advice(turnover)
+                .map_or(String::new(), |advice| format!(" ({advice})"));
+            let cause = format!(
+                "it lacks {gone} of {before} features{detail}, and the limit is {rule}{advice}"
+            );
             violations.push(GuardViolation::new(cause, Setting::MaxDelete));
         }
         if let Some(cause) = Self::excess_changes(limits.max_change.or(self.max_change), comparison)
@@ -177,22 +189,14 @@ impl Guards {
             .collect()
     }
 
-    fn excess_deletions(limit: DeleteLimit, comparison: &TableComparison) -> Option<String> {
-        let existing = comparison.existing;
-        // A feature without a geometry leaves each regional copy, like a deleted one.
-        let lost = comparison.lost_geometries;
-        let missing = comparison.counts.deleted + lost;
-        if is_within_limit(limit, missing, existing) {
-            return None;
+    /// Returns the numbers of the features that count for a rule. In a table without geometries, all do.
+    fn turnover(rule: DeleteRule, comparison: &TableComparison) -> Turnover {
+        if rule == DeleteRule::Table && comparison.with_geometry.before > 0 {
+            return comparison.with_geometry;
         }
-
-        let detail = match lost {
-            0 => String::new(),
-            _ => format!(" (of {lost}, only the geometry)"),
-        };
-        Some(format!(
-            "it lacks {missing} of {existing} features{detail}, and the limit is {limit}"
-        ))
+        // A feature without a geometry leaves each regional copy, like a deleted one.
+        let gone = comparison.counts.deleted + comparison.lost_geometries;
+        Turnover::new(comparison.existing, gone, comparison.counts.added)
     }
 
     fn excess_changes(
@@ -204,7 +208,7 @@ impl Guards {
         let changes = counts.sum();
         let limit = limit?;
         // The first rows of a table are all additions, and would exceed any share.
-        if *existing == 0 || is_within_limit(limit, changes, *existing) {
+        if *existing == 0 || DeleteRule::Plain(limit).allows(Turnover::new(*existing, changes, 0)) {
             return None;
         }
         Some(format!(

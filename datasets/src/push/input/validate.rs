@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use geoclaim_common::{Fault, Message, Setting, limits, values::CellType};
-use geoclaim_geometry::system::ReferenceSystem;
+use geoclaim_geometry::{extent::ambiguous_edge_of_wkb, geojson::BodyCrs, system::ReferenceSystem};
 use geoclaim_producer::{
     Problem,
-    publish::table::{AcceptedBody, InputBatch, SourceFacts, TableReader},
+    publish::table::{AcceptedBody, InputBatch, SourceFacts, TableReader, ambiguous_edge_problem},
     read::{InputBody, ReadProblem},
 };
 use geoclaim_table::{
@@ -143,6 +143,19 @@ impl BatchValidation<'_> {
         }
     }
 
+    /// Returns the problem of a geometry with a long edge whose direction matters, unless the settings or the source say
+    /// how to read that.
+    fn long_edge_problem(&self, geometry: Option<&[u8]>, crs: BodyCrs) -> Option<Message> {
+        let mut options = self.reader.settings().measure;
+        let is_planar = self.source.database_input.is_some();
+        if self.source.geometries.edges.is_some() || !options.long_edges.rejects(is_planar) {
+            return None;
+        }
+        options.scan.crs = crs;
+        options.cover_bytes = 0;
+        ambiguous_edge_of_wkb(geometry?, &options).map(ambiguous_edge_problem)
+    }
+
     /// Validates a GeoJSON feature, and appends its id, flags and geometry to `headers`. Returns
     /// `None` and records the problem if it is faulty. `keeps_members` keeps its foreign members
     /// too.
@@ -170,6 +183,12 @@ impl BatchValidation<'_> {
         let members = members
             .and_then(|object| chosen_members(&object, |name| accepted.body.keeps_member(name)));
         let geometry = accepted.body.wkb.as_deref().or(accepted.scanned.as_deref());
+        if let Some(why) = self.long_edge_problem(geometry, accepted.body.crs) {
+            let body = &accepted.body;
+            self.problems
+                .push(self.source.problem(body.raw.place, body.with_id(why)));
+            return None;
+        }
         self.add_geometry(
             geometry,
             accepted.scanned.as_deref(),
@@ -231,6 +250,7 @@ impl BatchValidation<'_> {
         let mut headers = (!bodies.is_empty()).then(HeadBuilder::default);
         let mut bodies = bodies.into_iter();
         let mut faulty = 0;
+        let mut reasons = BTreeMap::new();
         for row in 0..rows.len() {
             if let Some(headers) = &mut headers
                 && rows.id(row).is_empty()
@@ -250,6 +270,8 @@ impl BatchValidation<'_> {
                 headers.push(rows.head(row));
             }
             self.add_geometry(rows.geometry(row), rows.geometry(row), epsg);
+            let why = self.long_edge_problem(rows.geometry(row), self.source.crs);
+            reasons.extend(why.map(|why| (row, why)));
         }
 
         // Further bodies are the problems with which the source has failed after these rows.
@@ -266,7 +288,8 @@ impl BatchValidation<'_> {
         self.collector.stats.long_integers.add(&rows);
 
         let earlier_problems = self.problems.len();
-        for (row, why) in oversized_rows(&rows, self.reader.settings().body_bytes) {
+        reasons.extend(oversized_rows(&rows, self.reader.settings().body_bytes));
+        for (row, why) in reasons {
             // A row without an id is faulty, and has its problem already.
             if !rows.id(row).is_empty() {
                 self.problems.push(self.source.problem_of_row(

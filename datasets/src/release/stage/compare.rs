@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use geoclaim_common::{Fault, Setting};
+use geoclaim_shard::plumbing::Turnover;
 use geoclaim_shard::plumbing::Worker;
 use geoclaim_table::{BatchCursor, HeadBuilder, RowDigest, RowHead, RowSort, SortedBatches};
 
@@ -51,6 +52,8 @@ pub(crate) struct TableComparison {
     pub(crate) existing: u64,
     /// Number of changed features that have had a geometry, and now have none or an empty one.
     pub(crate) lost_geometries: u64,
+    /// The numbers for only the features with a geometry.
+    pub(crate) with_geometry: Turnover,
     /// The rows that are new, or have other values.
     pub(crate) changed: Arc<RowSet>,
     /// The earlier heads of the rows that have changed or have a claim, by the numbers of these rows. Those of
@@ -79,6 +82,7 @@ pub(crate) struct Comparer<'a> {
     counts: ReleaseCounts,
     existing: u64,
     lost_geometries: u64,
+    with_geometry: Turnover,
     changed: RowSet,
     unchanged: UnchangedTotals,
     earlier: RowSort,
@@ -97,6 +101,7 @@ impl Comparer<'_> {
             counts: ReleaseCounts::default(),
             existing: 0,
             lost_geometries: 0,
+            with_geometry: Turnover::default(),
             changed: RowSet::default(),
             unchanged: UnchangedTotals::default(),
             earlier: RowSort::of_heads(|rows, row| number_of(rows, row).into(), worker.spool()),
@@ -136,6 +141,8 @@ impl Comparer<'_> {
             && id.is_none_or(|id| rows.id(row) < id)
         {
             self.counts.added += 1;
+            self.with_geometry
+                .count(false, has_geometry(rows.head(row)));
             self.changed.add(number_of(rows, row));
             self.advance()?;
         }
@@ -153,6 +160,7 @@ impl Comparer<'_> {
             .filter(|(rows, row)| rows.id(*row) == old.id)
         else {
             self.counts.deleted += 1;
+            self.with_geometry.count(has_geometry(old), false);
             return self.record_earlier(old.departure(), DELETED);
         };
 
@@ -164,9 +172,9 @@ impl Comparer<'_> {
         if is_changed {
             self.counts.changed += 1;
             self.changed.add(number);
-            if has_geometry(old) && !has_geometry(rows.head(row)) {
-                self.lost_geometries += 1;
-            }
+            let [had, has] = [old, rows.head(row)].map(has_geometry);
+            self.lost_geometries += u64::from(had && !has);
+            self.with_geometry.count(had, has);
         } else {
             self.add_unchanged(old)?;
         }
@@ -199,6 +207,8 @@ impl Comparer<'_> {
 
     /// Adds the box and the body size of an unchanged feature to the totals.
     fn add_unchanged(&mut self, old: RowHead<'_>) -> Result<(), Fault> {
+        self.with_geometry
+            .count(has_geometry(old), has_geometry(old));
         let edges = old.bbox.map(|bbox| bbox.map(f64::from));
         self.unchanged.extent = joined(self.unchanged.extent, edges);
         if let Some(claim) = old.claim {
@@ -240,6 +250,7 @@ impl Comparer<'_> {
             counts: self.counts,
             existing: self.existing,
             lost_geometries: self.lost_geometries,
+            with_geometry: self.with_geometry,
             changed: Arc::new(self.changed),
             earlier: self.earlier.finish()?,
             unchanged: self.unchanged,

@@ -31,7 +31,7 @@ use crate::{
     base::worker::Worker,
     notice::NoticeList,
     order::{GroupRepair, has_members},
-    publishers::delete_limit::{DeleteLimit, is_within_limit},
+    publishers::delete_limit::{DeleteLimit, DeleteRule, Turnover},
     state::{committed_offsets, positions},
 };
 use compare::{RowComparer, RowFindings};
@@ -185,7 +185,7 @@ fn deliver(
     let verified = &mut report.verified;
     let extra = verified.extra;
     let rows = verified.equal + verified.different + extra;
-    if !is_within_limit(limit, extra, rows) {
+    if !DeleteRule::Plain(limit).allows(Turnover::new(rows, extra, 0)) {
         let detail = message!(
             "cannot repair the table: {extra} of its {rows} rows are extra, and the limit is {limit}; hint: check that the table and its ids are those of this group, or raise the limit"
         );

@@ -10,7 +10,6 @@ use geoclaim_common::{
 use super::{columns::CsvColumn, geometry::GeometrySource, records::CsvRecords};
 use crate::{
     identity::joined_id,
-    read::with_row_id,
     source::DecimalMark,
     table::{BatchBuilder, FeatureWriter},
 };
@@ -61,12 +60,12 @@ impl CsvRowReading {
                 Err(problem) => (None, problem.to_message()),
             };
             let problem = message!("line {}: {problem}", records.line());
-            writer.reject(&with_row_id(id, problem))?;
+            writer.reject(id, problem)?;
         }
         Ok(())
     }
 
-    /// Returns the id of a row for a message.
+    /// Returns the id of a rejected row.
     fn shown_id(&self, cells: &[&str]) -> Option<String> {
         if self.id_columns.is_empty() {
             return None;

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     identity::joined_id,
-    read::{CrsRule, FOR_THE_OWNER, NoteKind, with_row_id},
+    read::{CrsRule, FOR_THE_OWNER, NoteKind},
     source::{
         Opening,
         gdal::{GeometryConverter, LayerCopy, ShapefileFacts},
@@ -213,10 +213,11 @@ impl RowIdReader<'_> {
         text.map_or(Cell::Null, |text| Cell::Text(text.into()))
     }
 
-    /// Returns the id of a row for a message.
+    /// Returns the id of a row for a message. A whole input keeps that feature if the row is rejected.
     fn shown(&self, row: &Row<'_>, key: i64) -> Option<String> {
         match (self.origin, &self.shown_columns[..]) {
             (RowIds::Key(prefix), []) if !prefix.is_empty() => Some(format!("{prefix}{key}")),
+            (RowIds::Added, []) => row.get(FIRST_PROPERTY + self.table.columns.len()).ok(),
             (_, []) => self.has_stored_keys.then(|| key.to_string()),
             (_, columns) => id_in(row, self.table, columns),
         }
@@ -256,7 +257,7 @@ impl LayerRowConverter<'_> {
         if let Some(builder) = writer.builder() {
             let is_readable = add_values(row, &self.kinds, builder);
             if let Some(problem) = builder.take_problem() {
-                return writer.reject(&with_row_id(self.ids.shown(row, key), problem));
+                return writer.reject(self.ids.shown(row, key), problem);
             }
             // A value that is no geometry becomes empty WKB, which the builder does not accept.
             let wkb = (blob != ValueRef::Null)
@@ -288,7 +289,7 @@ impl LayerRowConverter<'_> {
         match (geometry, self.write_values(row, id, writer)) {
             (Ok(geometry), Ok(id)) => writer.end(&id, geometry.as_ref()),
             (Err(problem), _) | (_, Err(problem)) => {
-                writer.reject(&with_row_id(self.ids.shown(row, key), problem))
+                writer.reject(self.ids.shown(row, key), problem)
             }
         }
     }

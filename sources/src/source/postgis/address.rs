@@ -10,6 +10,8 @@ use crate::source::{FileOptions, database::DatabaseName};
 /// Where the rows of a source are.
 pub(in crate::source) struct TableAddress {
     pub(super) database: Arc<Database>,
+    /// The name that the server has for the database. A pooler can offer it under another.
+    pub(in crate::source) database_name: String,
     /// `SCHEMA.TABLE`, without quotes.
     pub(in crate::source) name: String,
     pub(super) quoted_name: String,
@@ -24,6 +26,7 @@ impl TableAddress {
     ) -> Arc<Self> {
         Arc::new(Self {
             database,
+            database_name: relation.database.clone(),
             name: relation.name(),
             quoted_name: relation.quoted_name.clone(),
             geometry_columns: geometry_columns.to_vec(),

@@ -19,13 +19,14 @@ const RELATIONS: &str = "SELECT nspname::text, relname::text, format('%I.%I', ns
       WHERE attrelid = c.oid AND NOT attisdropped AND coalesce(b.typname, t.typname) IN ('geometry', 'geography')),
     relname LIKE 'geoclaim\\_%'
       OR nspname = 'ogr_system_tables' OR c.oid IN (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'),
-    c.oid, relispartition, relkind IN ('r', 'p', 'm')
+    c.oid, relispartition, relkind IN ('r', 'p', 'm'), current_database()::text
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')
   ORDER BY 1, 2";
 
 #[derive(Clone)]
 pub(super) struct Relation {
+    pub(super) database: String,
     pub(super) schema: String,
     pub(super) table: String,
     pub(super) quoted_name: String,
@@ -66,6 +67,7 @@ impl Relation {
             oid: row.get(7),
             is_partition: row.get(8),
             is_stored: row.get(9),
+            database: row.get(10),
         })
     }
 

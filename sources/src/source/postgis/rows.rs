@@ -27,7 +27,7 @@ use super::{
     query::{self, COMPUTED, STORED, ServerWork, TableQuery},
 };
 use crate::{
-    read::{CrsRule, FOR_THE_OWNER, NoteKind, degrees, too_large, with_row_id},
+    read::{CrsRule, FOR_THE_OWNER, NoteKind, degrees, too_large},
     source::{OpenedText, Opening},
     table::{BatchBuilder, FeatureWriter, RowSink, TableFacts},
 };
@@ -225,9 +225,10 @@ impl DatabaseRows {
 
         let cells = self.query.cells(&row, writer).map_err(fault_of)?;
         if writer.sink().is_none_or(|sink| sink.wants(&cells)) {
-            let id = self.shown_id(&query::id_of(&self.query.key, &cells), &cells);
-            let problem = with_row_id(id, message!("{cause}; hint: correct the row"));
-            writer.reject(&problem).map_err(unread)?;
+            let problem = message!("{cause}; hint: correct the row");
+            writer
+                .reject(self.feature_id(&cells), problem)
+                .map_err(unread)?;
         }
         Ok(())
     }
@@ -242,7 +243,7 @@ impl DatabaseRows {
     ) -> io::Result<()> {
         let id = query::id_of(&self.query.key, cells);
         if let Some(problem) = writer.builder().and_then(BatchBuilder::take_problem) {
-            return writer.reject(&with_row_id(self.shown_id(&id, cells), problem));
+            return writer.reject(self.feature_id(cells), problem);
         }
         if self.try_end_in_batch(row, &id, cells, writer) {
             return writer.after_row();
@@ -254,10 +255,7 @@ impl DatabaseRows {
                 if writer.builder().is_none()
                     && text_bytes(cells, geometry.as_ref()) > self.max_bytes =>
             {
-                writer.reject(&with_row_id(
-                    self.shown_id(&id, cells),
-                    too_large(self.max_bytes),
-                ))
+                writer.reject(self.feature_id(cells), too_large(self.max_bytes))
             }
             Ok(geometry) => {
                 for (index, cell) in cells.iter().enumerate() {
@@ -265,18 +263,19 @@ impl DatabaseRows {
                 }
                 writer.end(&id, geometry.as_ref())
             }
-            Err(problem) => writer.reject(&with_row_id(self.shown_id(&id, cells), problem)),
+            Err(problem) => writer.reject(self.feature_id(cells), problem),
         }
     }
 
-    /// Returns the id of a row for a message. `key` is the one that its key gives it.
-    fn shown_id(&self, key: &Cell<'_>, cells: &[Cell<'_>]) -> Option<String> {
-        let named: Vec<_> = self.id_columns.iter().map(|index| &cells[*index]).collect();
-        let parts = if named.is_empty() { vec![key] } else { named };
-        let texts = parts
-            .iter()
-            .map(|cell| (!cell.is_null()).then(|| query::text_of(cell)));
-        Some(texts.collect::<Option<Vec<_>>>()?.join("/"))
+    /// Returns the id of a rejected row.
+    fn feature_id(&self, cells: &[Cell<'_>]) -> Option<String> {
+        let is_named = !self.id_columns.is_empty();
+        let columns = if is_named {
+            &self.id_columns
+        } else {
+            &self.query.key
+        };
+        query::feature_id(columns, cells, is_named)
     }
 
     /// Tries to finish a row in the batch, without GeoJSON. Returns whether there is a batch that

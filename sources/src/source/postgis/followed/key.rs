@@ -1,20 +1,13 @@
 //! The columns that identify a row, and the feature id that a publisher makes of them.
 
-use geoclaim_common::{
-    Fault, Setting,
-    postgres::fault_of,
-    values::{Cell, JsonWriter},
-};
+use geoclaim_common::{Fault, Setting, postgres::fault_of, values::Cell};
 use tokio_postgres::{Client, types::Type};
 
 use super::super::{
     cells::DatabaseType,
-    query::{TableQuery, id_of},
+    query::{TableQuery, feature_id},
 };
-use crate::{
-    identity::{IdRule, joined_id},
-    table::quoted,
-};
+use crate::{identity::IdRule, table::quoted};
 
 /// Whether a unique index of the table `$1` lies within the columns `$2`, and all of these are NOT NULL.
 pub(super) const IS_UNIQUE: &str = "EXISTS (SELECT FROM pg_index, LATERAL (SELECT array_agg(attnum) FROM pg_attribute
@@ -115,25 +108,13 @@ impl FollowedKey {
             .map(|(json, kind)| kind.cell(json, &mut false))
             .collect();
         let all: Vec<_> = (0..cells.len()).collect();
-        feature_id(&all, &cells, self.is_named)
+        feature_id(&all, &cells, self.is_named).unwrap_or_default()
     }
 
     /// Returns the feature id of a row with these properties.
     pub(super) fn id_of_row(&self, cells: &[Cell<'_>]) -> String {
-        feature_id(&self.columns, cells, self.is_named)
+        feature_id(&self.columns, cells, self.is_named).unwrap_or_default()
     }
-}
-
-/// Returns the id that the cells with the indices of `columns` give a feature. It is empty if a publisher would find none.
-fn feature_id(columns: &[usize], cells: &[Cell<'_>], is_named: bool) -> String {
-    let json_of = |cell: &Cell<'_>| JsonWriter::default().text(cell);
-    let id = if is_named {
-        let values = columns.iter().map(|index| json_of(&cells[*index]));
-        joined_id(&values.collect::<Vec<_>>())
-    } else {
-        joined_id(&[json_of(&id_of(columns, cells))])
-    };
-    id.unwrap_or_default()
 }
 
 #[cfg(test)]

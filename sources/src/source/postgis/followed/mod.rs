@@ -129,6 +129,11 @@ impl FollowedTable {
         &self.address.name
     }
 
+    /// Returns the name of its database.
+    pub fn database_name(&self) -> &str {
+        &self.address.database_name
+    }
+
     /// Returns the name that messages use for the table.
     pub fn name(&self) -> &str {
         self.template.name()

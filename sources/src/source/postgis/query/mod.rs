@@ -13,7 +13,7 @@ use geoclaim_common::schema::{DatabaseColumn, Schema};
 use geoclaim_geometry::{system::ReferenceSystem, wkb::GeometryKind};
 use tokio_postgres::types::Type;
 
-pub(super) use row_values::{id_of, text_of};
+pub(super) use row_values::{feature_id, id_of};
 pub(super) use statement::{COMPUTED, STORED, ServerWork};
 
 use super::cells::DatabaseType;

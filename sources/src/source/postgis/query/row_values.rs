@@ -7,6 +7,7 @@ use geoclaim_common::{
 use tokio_postgres::Row;
 
 use super::{TableQuery, statement::FIRST_PROPERTY};
+use crate::identity::joined_id;
 use crate::{read::NoteKind, table::FeatureWriter};
 
 impl TableQuery {
@@ -88,8 +89,23 @@ pub(in super::super) fn id_of<'r>(key: &[usize], cells: &[Cell<'r>]) -> Cell<'r>
     Cell::Text(parts.join("/").into())
 }
 
+/// Returns the id that the cells with the indices of `columns` give a feature. `is_named` says that the user has named them.
+pub(in super::super) fn feature_id(
+    columns: &[usize],
+    cells: &[Cell<'_>],
+    is_named: bool,
+) -> Option<String> {
+    let json_of = |cell: &Cell<'_>| JsonWriter::default().text(cell);
+    if is_named {
+        let values = columns.iter().map(|index| json_of(&cells[*index]));
+        joined_id(&values.collect::<Vec<_>>())
+    } else {
+        joined_id(&[json_of(&id_of(columns, cells))])
+    }
+}
+
 /// Returns a value as text, without the quotes of JSON.
-pub(in super::super) fn text_of(cell: &Cell<'_>) -> String {
+fn text_of(cell: &Cell<'_>) -> String {
     let json = JsonWriter::default().text(cell);
     serde_json::from_str(&json).unwrap_or(json)
 }

@@ -1,0 +1,316 @@
+//! The deletions that a follower lets wait. A *loss* is what one round has found gone, if that is much.
+//!
+//! A table that is reloaded in several transactions lacks rows that are about to return. So a loss is judged only when
+//! its rows have stopped returning. Time alone releases nothing, because the loader may have crashed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
+
+use geoclaim_common::{
+    Fault, Setting,
+    clock::{Stopwatch, TEST_SPEED},
+};
+use geoclaim_shard::plumbing::{
+    DeleteLimit, DeleteRule, FEW_FEATURES, HeldDeletions, Turnover, number_of,
+};
+
+/// Time in which no row of a loss must have returned.
+const CALM: Duration = Duration::from_secs(60);
+
+/// Number of ids that the file of the writer names.
+const NAMED: usize = 10;
+
+#[derive(Debug)]
+struct Loss {
+    /// Size of the table before it.
+    before: u64,
+    /// Number of its ids that count, and whose rows are still gone.
+    gone: u64,
+    since_return: Stopwatch,
+}
+
+/// The losses of one table. Its *size* is the number of its rows that count for the rule.
+#[derive(Debug)]
+pub(super) struct Losses {
+    pub(super) rule: DeleteRule,
+    /// For each id, the number of its loss, and whether it counts.
+    waiting: HashMap<String, (u64, bool)>,
+    /// By their numbers, so the oldest comes first.
+    losses: BTreeMap<u64, Loss>,
+    digest: i64,
+    /// Size of the table before the losses of an earlier follower, until a round has found their ids.
+    inherited: Option<u64>,
+}
+
+impl Losses {
+    /// Continues with what the file of the writer has. That lacks the ids, so all that the next round finds gone is one loss.
+    pub(super) fn new(limit: DeleteLimit, held: Option<&HeldDeletions>) -> Self {
+        let is_database = true;
+        let held = held.filter(|_| limit != DeleteLimit::Percent(100.0));
+        Self {
+            rule: DeleteRule::new(limit, is_database),
+            waiting: HashMap::new(),
+            losses: BTreeMap::new(),
+            digest: 0,
+            inherited: held.map(|held| held.existing),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.losses.is_empty()
+    }
+
+    /// Returns the number of the waiting ids.
+    pub(super) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Returns the number of those that count.
+    pub(super) fn counted(&self) -> u64 {
+        self.losses.values().map(|loss| loss.gone).sum()
+    }
+
+    pub(super) fn has(&self, id: &str) -> bool {
+        self.waiting.contains_key(id)
+    }
+
+    /// Forgets the ids that no longer wait, and restarts the minute of their losses.
+    pub(super) fn retain(&mut self, is_gone: impl Fn(&str) -> bool) {
+        for (id, (number, counts)) in self.waiting.extract_if(|id, _| !is_gone(id)) {
+            self.digest = self.digest.wrapping_sub(number_of(id.as_bytes()));
+            if let Some(loss) = self.losses.get_mut(&number) {
+                loss.gone -= u64::from(counts);
+                loss.since_return = Stopwatch::start();
+            }
+        }
+
+        // Rows that do not count wait only beside those that do.
+        self.losses.retain(|_, loss| loss.gone > 0);
+        for (id, _) in self
+            .waiting
+            .extract_if(|_, (number, _)| !self.losses.contains_key(number))
+        {
+            self.digest = self.digest.wrapping_sub(number_of(id.as_bytes()));
+        }
+    }
+
+    /// Takes the ids that a round has newly found gone, each with whether it counts, and the size of the table `before`
+    /// that round. Returns them if they are no loss.
+    pub(super) fn add(&mut self, ids: Vec<(String, bool)>, before: u64) -> Vec<String> {
+        let gone = ids.iter().filter(|(_, counts)| *counts).count() as u64;
+        let inherited = self.inherited.take().filter(|_| gone > 0);
+        if inherited.is_none() && !self.rule.is_loss(gone, before) {
+            return ids.into_iter().map(|(id, _)| id).collect();
+        }
+
+        let number = self.losses.last_key_value().map_or(0, |(last, _)| last + 1);
+        let loss = Loss {
+            before: inherited.unwrap_or(before),
+            gone,
+            since_return: Stopwatch::start(),
+        };
+        self.losses.insert(number, loss);
+        for (id, counts) in ids {
+            self.digest = self.digest.wrapping_add(number_of(id.as_bytes()));
+            self.waiting.insert(id, (number, counts));
+        }
+        Vec::new()
+    }
+
+    /// Returns the ids that may be deleted from a table of this size. The number that a person has `confirmed` covers
+    /// the oldest losses that fit into it.
+    pub(super) fn due(&self, size: u64, confirmed: Option<u64>) -> Vec<String> {
+        let most = confirmed.map_or(0, |count| count + FEW_FEATURES);
+        let mut total = 0;
+        let mut due = BTreeSet::new();
+        for (number, loss) in &self.losses {
+            total += loss.gone;
+            let is_calm = loss.since_return.elapsed() >= CALM / *TEST_SPEED;
+            if total <= most || (is_calm && self.rule.allows(loss.turnover(size))) {
+                due.insert(number);
+            }
+        }
+        if due.is_empty() {
+            return Vec::new();
+        }
+        let waiting = self.waiting.iter();
+        waiting
+            .filter(|(_, (number, _))| due.contains(number))
+            .map(|(id, _)| id.clone())
+            .collect()
+    }
+
+    /// Returns what waits; `None` if nothing does.
+    pub(super) fn summary(&self) -> Option<HeldDeletions> {
+        let before = self.losses.values().map(|loss| loss.before).max()?;
+        let count = self.counted();
+        let mut ids: Vec<_> = self.waiting.keys().take(NAMED).cloned().collect();
+        ids.sort_unstable();
+        Some(HeldDeletions {
+            count,
+            existing: before.max(count),
+            ids,
+            digest: self.digest.to_string(),
+        })
+    }
+
+    /// Returns why deletions wait in a table of this size, and whether a loss would not pass after its minute.
+    pub(super) fn cause(&self, size: u64, topic: &str) -> Option<(Fault, bool)> {
+        let HeldDeletions {
+            count, existing, ..
+        } = self.summary()?;
+        let lacks = format!("the table lacks {count} of {existing}");
+        let confirming = format!(
+            "run geoclaim writer --topic {topic} --confirm-deletions with the connection options of this job"
+        );
+        let rule = self.rule;
+        let mut turnovers = self.losses.values().map(|loss| loss.turnover(size));
+        let Some(refused) = turnovers.find(|turnover| !rule.allows(*turnover)) else {
+            let detail = message!(
+                "{lacks} features, which are deleted once none has returned for a minute; hint: to delete them now, {confirming}"
+            );
+            return Some((Fault::malformed(detail), false));
+        };
+
+        // The name of the option follows the last hint, and must not look like a part of the command.
+        let remedy = rule
+            .key_advice(refused)
+            .unwrap_or("otherwise bring the rows back, or raise the limit");
+        let detail = message!(
+            "cannot delete missing features: {lacks}, and the limit is {rule}; hint: if you have deleted them on purpose, {confirming}; hint: {remedy}"
+        );
+        Some((Fault::malformed(detail).about(Setting::MaxDelete), true))
+    }
+}
+
+impl Loss {
+    /// Compares the table before it with its present size. So later deletions count against it.
+    fn turnover(&self, size: u64) -> Turnover {
+        let before = self.before;
+        let gone = self.gone;
+        Turnover {
+            before,
+            gone,
+            after: size,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use tokio::time::sleep;
+
+    use super::*;
+
+    fn ids(numbers: Range<u32>) -> Vec<String> {
+        numbers.map(|number| format!("{number:04}")).collect()
+    }
+
+    fn lose(losses: &mut Losses, numbers: Range<u32>, before: u64) -> Vec<String> {
+        losses.add(
+            ids(numbers).into_iter().map(|id| (id, true)).collect(),
+            before,
+        )
+    }
+
+    fn with_loss(numbers: Range<u32>, before: u64) -> Losses {
+        let mut losses = Losses::new(DeleteLimit::default(), None);
+        assert_eq!(lose(&mut losses, numbers, before), ids(0..0));
+        losses
+    }
+
+    fn due(losses: &Losses, size: u64, confirmed: Option<u64>) -> Vec<String> {
+        let mut due = losses.due(size, confirmed);
+        due.sort();
+        due
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_alone_releases_nothing() {
+        let losses = with_loss(0..300, 400);
+
+        sleep(100 * CALM).await;
+
+        assert_eq!(due(&losses, 100, None), ids(0..0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_loss_waits_a_minute_after_the_last_return() {
+        let mut losses = with_loss(0..300, 400);
+        sleep(2 * CALM).await;
+
+        losses.retain(|id| id < "0020");
+        sleep(CALM / 2).await;
+        assert_eq!(due(&losses, 380, None), ids(0..0));
+
+        sleep(CALM / 2).await;
+        assert_eq!(due(&losses, 380, None), ids(0..20));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn later_deletions_wait_behind_nothing() {
+        let mut losses = with_loss(0..600, 1_000);
+
+        assert_eq!(lose(&mut losses, 600..610, 400), ids(600..610));
+        lose(&mut losses, 700..720, 390);
+        sleep(CALM / 2).await;
+        losses.retain(|id| id != "0000");
+        sleep(CALM / 2).await;
+
+        assert_eq!(due(&losses, 371, None), ids(700..720));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn later_losses_count_against_an_earlier_one() {
+        let losses = with_loss(0..50, 2_000);
+
+        sleep(CALM).await;
+
+        assert_eq!(due(&losses, 1_799, None), ids(0..0));
+        assert_eq!(due(&losses, 1_800, None), ids(0..50));
+    }
+
+    #[test]
+    fn a_confirmation_covers_the_oldest_losses_up_to_its_count_and_ten_more() {
+        let mut losses = with_loss(0..100, 400);
+        lose(&mut losses, 100..400, 300);
+
+        assert_eq!(due(&losses, 0, Some(89)), ids(0..0));
+        assert_eq!(due(&losses, 0, Some(90)), ids(0..100));
+        assert_eq!(due(&losses, 0, Some(400)), ids(0..400));
+    }
+
+    #[test]
+    fn after_a_restart_even_the_last_rows_of_a_reload_wait_unless_the_limit_is_all() {
+        let held = with_loss(0..300, 400).summary();
+
+        for (limit, sent) in [("10%", 0..0), ("100%", 0..3)] {
+            let mut losses = Losses::new(limit.parse().unwrap(), held.as_ref());
+
+            assert_eq!(lose(&mut losses, 0..3, 400), ids(sent), "{limit}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_kept_of_rows_that_have_returned() {
+        let mut losses = with_loss(0..20, 100);
+        losses.add(
+            ids(20..60)
+                .into_iter()
+                .map(|id| (id.clone(), id.as_str() < "0040"))
+                .collect(),
+            80,
+        );
+
+        losses.retain(|id| id >= "0040");
+
+        assert_eq!(
+            (losses.len(), losses.digest, losses.summary()),
+            (0, 0, None)
+        );
+    }
+}
