@@ -384,7 +384,7 @@ impl Connection {
         Box::pin(writer::hand_over(self.0.for_job(), name.into()))
     }
 
-    /// Lets the follower of the topic send the deletions that it holds back now, and no later ones. Returns
+    /// Lets the follower of the topic send as many deletions as it holds back now, and up to ten more. Returns
     /// without waiting for that, and fails if none are waiting.
     pub fn confirm_deletions(&self) -> JobFuture<WriterEntry> {
         Box::pin(writer::confirm_deletions(self.0.for_job()))

@@ -22,7 +22,9 @@ def test_no_name_argument_or_default_is_lost() -> None:
     released = (LATEST / "python.txt").read_text().splitlines()
     found = subprocess.check_output([sys.executable, "-B", FIXTURES / "record.py", "signatures"], text=True).splitlines()
     assert "Connection.publish has partitions=6" in released
-    assert [line for line in released if line not in found] == []
+    # These defaults have their step in docs/upgrading.md.
+    changed = ["Connection.publish has long_edges='reject'", "Connection.push has long_edges='suspect'"]
+    assert [line for line in released if line not in found] == changed
 
 
 @pytest.mark.parametrize("release", RELEASES)

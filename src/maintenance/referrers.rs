@@ -27,7 +27,8 @@ const LOAD_TOPIC: &str = "geoclaim-load";
 #[non_exhaustive]
 pub struct Referrers {
     /// Other topics with envelopes of the store. Their dead letters in `TOPIC.dead-letters` are
-    /// read, too. A name with `{table}` stands for the topics of all tables. Default: none.
+    /// read, too. A name with `{table}` stands for the topics of all tables. A sweep also reads the other topics
+    /// that the store lists, but deletes nothing of them. Default: none.
     pub also_topics: Vec<String>,
     /// Files with envelopes that may be sent again, one JSON object per line. Default: none.
     pub archives: Vec<PathBuf>,

@@ -12,8 +12,9 @@ use super::{DeadLetterArgs, time};
 pub(crate) struct ReferrerArgs {
     #[command(flatten)]
     pub(crate) dead_letters: DeadLetterArgs,
-    /// Another topic whose envelopes refer to this store, such as that of another publisher or of a
-    /// kafka: sink. Its dead letters in TOPIC.dead-letters are read, too. It can have {table}
+    /// Another topic with envelopes of this store. A sweep reads each topic that the store lists, but
+    /// trims only named ones. Its dead letters in TOPIC.dead-letters are read, too.
+    /// It can have {table}
     #[arg(long, value_name = "TOPIC")]
     also_topic: Vec<String>,
     /// File with envelopes that may be sent again, one JSON object per line, as written by inspect

@@ -220,3 +220,17 @@ def test_a_pipe_that_lacks_the_dropped_column_makes_no_release(program):
     with open(program.folder / "t.geojson") as pipe, program.start(*push, stdin=pipe) as run:
         run.end(1).says('no column "owner"')
     assert not list(program.folder.glob("store/**/latest.json"))
+
+
+@pytest.mark.parametrize("name", ["zones.csv", "zones.geojson"])
+def test_a_long_edge_of_a_file_needs_its_reading(program, name):
+    zone = shapely.Polygon([(175, 55), (-172, 55), (-172, 48), (175, 48)])
+    feature = {"type": "Feature", "id": 1, "properties": {}, "geometry": shapely.geometry.mapping(zone)}
+    (program.folder / name).write_text(f'id,wkt\n1,"{zone.wkt}"\n' if name.endswith("csv") else json.dumps(feature))
+    place = ["--store=store", "--dataset=zones"]
+
+    program.run("push", name, *place, code=1).says("175", "-172", "--long-edges suspect", "--long-edges cross")
+    program.run("push", name, *place, "--long-edges=cross")
+
+    assert program.pull("bering.gpkg", *place, "--aoi=176,50,179,52")["added"] == 1
+    assert program.pull("germany.gpkg", *place, "--aoi=7,50,12,52")["added"] == 0

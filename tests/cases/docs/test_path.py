@@ -22,7 +22,7 @@ from program import PROGRAM, Program, wait_until
 pytestmark = [pytest.mark.kafka, pytest.mark.s3, pytest.mark.postgis]
 
 SHARD = Path(PROGRAM).parent / "examples/shard"
-CREATE_ZONES, CREATE_STATIONS, MOVE_ZONE, PURGE = blocks("guides/follow-a-table.md", "sql")
+CREATE_ZONES, CREATE_STATIONS, MOVE_ZONE, CLOSE_STATIONS, ADD_TRIALS, PURGE = blocks("guides/follow-a-table.md", "sql")
 FOLLOW_ALL, KEEP_ALL, WITHHOLD, CONFIRM, ERASE, PROVE, FOLLOW, KEEP_WEST = blocks("guides/follow-a-table.md", "sh")
 [CREATE_RISKS] = blocks("guides/shard.md", "sql")
 [RUN_SHARD] = blocks("guides/shard.md", "sh")
@@ -158,11 +158,15 @@ def test_a_database_reaches_three_regions_loses_its_private_values_and_is_proved
         wait_while_running(follower, lambda: stations() == [("Bridge", None), ("Weir", None)])
         wait_while_running(east, lambda: served() == [zone, {"id": 3, "name": "Mill"}])
 
-        team.edit(PURGE)
-        wait_while_running(follower, lambda: "--confirm-deletions" in follower.output(1))
-        assert len(stations()) == 2
-        team.run(CONFIRM)
+        team.edit(CLOSE_STATIONS)
         wait_while_running(follower, lambda: stations() == [("Weir", None)] and served() == [zone])
+        team.edit(ADD_TRIALS)
+        wait_while_running(follower, lambda: len(stations()) == 51)
+        team.edit(PURGE)
+        wait_while_running(follower, lambda: "cannot delete missing features" in follower.output(1))
+        assert len(stations()) == 51
+        team.run(CONFIRM)
+        wait_while_running(follower, lambda: stations() == [("Weir", None)] and "no deletions wait" in follower.output(1))
 
         assert "Annika" in records()
         team.run(ERASE)

@@ -1,5 +1,6 @@
-"""A sweep that finds too many bodies due keeps them, and still bounds the topics."""
+"""A sweep that finds too many bodies due keeps them, and still bounds the named topics. An unnamed one loses nothing."""
 
+import json
 import os
 import time
 
@@ -7,6 +8,7 @@ import pytest
 import shapely
 
 from dataset import Dataset
+from listener import padded
 from places import Directory
 from program import wait_until
 from regional import SCALED, RoutedTopic, upsert
@@ -46,3 +48,33 @@ def test_a_sweep_that_refuses_bodies_trims_records_and_snapshots_but_no_release(
 
     assert sweep("--delete", "--max-share=100")["releases_deleted"] > 0
     assert not any(body.exists() for body in bodies)
+
+
+def test_an_unnamed_topic_keeps_its_bodies_records_snapshots_and_releases(program):
+    world = RoutedTopic(program, {}).create()
+    other = f"--topic={world.name}-new"
+    dataset = Dataset(program, Directory(world.store))
+    dataset.place.topic = world.name + "-parcels"
+    dataset.push("--create-topic")
+    dataset.rows.popitem()
+    dataset.push()
+    for night in range(4):
+        (program.folder / "new.geojson").write_text(json.dumps(padded("large", 300_000, night=night)))
+        program.run("publish", "new.geojson", other, "--create-topic")
+        program.run("snapshot", other)
+
+    def kept():
+        files = [*world.store.glob(f"state/{world.name}-new/**/*"), *dataset.place.releases.rglob("*")]
+        return sorted(files), sorted(program.run("inspect", other, "--json").printed.splitlines())
+
+    before, bodies = kept(), set(world.store.glob("geom/*/*"))
+    orphan = world.store / world.stored({"geojson": 0})["body_key"]
+    then = time.time() - 90 * 86_400
+    for path in [orphan, *bodies, *world.store.glob("state/**/*")]:
+        os.utime(path, (then, then))
+
+    sweep = ["sweep", "--delete", "--max-share=100", "--keep-releases=1", "--keep-events=0s", *SCALED]
+    wait_until(lambda: program.run(*sweep) and not orphan.exists(), 2)
+
+    assert len(bodies) >= 4
+    assert (kept(), set(world.store.glob("geom/*/*"))) == (before, bodies)

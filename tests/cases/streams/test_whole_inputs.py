@@ -92,6 +92,41 @@ def test_the_default_limit(local, existing, most):
     assert local.table() == table_from(points(range(most, existing)))
 
 
+def test_a_small_file_may_replace_its_features(local):
+    for warnings in [points([1]), points([2]), without_geometry(points(range(10, 20))), points(range(20, 25))]:
+        local.whole(warnings)
+
+    local.whole(points([30, 31]), code=1).says("lacks 5 of 5")
+    assert local.table() == table_from(points(range(20, 25)))
+
+
+def test_a_rejected_feature_with_an_id_stays_and_stops_no_deletion(topic):
+    topic.whole(points(range(5), night=1))
+
+    for _ in range(2):
+        topic.whole([point("p0", y=947, night=2), point("new", y=947), *points([1, 2, 3], night=2)], code=1)
+
+        assert topic.table() == table_from(points([0], night=1), points([1, 2, 3], night=2))
+    topic.whole(points([1, 2, 3], night=2))
+    assert topic.table() == table_from(points([1, 2, 3], night=2))
+
+
+@pytest.mark.parametrize(
+    ("row", "options", "left"),
+    [("0,POINT(x)", [], 4), ("0,POINT(x)", ["--id=index"], 5), (",POINT(x)", [], 5), ("0,POINT(1 947)", ["--id=index"], 4)],
+)
+def test_a_rejected_row_stops_the_deletions_unless_its_id_is_certain(local, row, options, left):
+    path = local.program.folder / "rows.csv"
+    rows = [f"{number},POINT(1 1)" for number in range(5)]
+    path.write_text("\n".join(["id,wkt", *rows]))
+    local.program.run("publish", path, "--delete-missing", *options)
+    path.write_text("\n".join(["id,wkt", *rows[1:4], row] if options else ["id,wkt", rows[1], row, *rows[2:4]]))
+
+    local.program.run("publish", path, "--delete-missing", *options, code=1)
+
+    assert local.table().keys() == set(map(str, range(left)))
+
+
 def test_a_pipe_that_ends_early_changes_nothing(local):
     local.whole(points(range(600), night=1))
     before = local.written()

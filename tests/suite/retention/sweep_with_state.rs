@@ -290,7 +290,7 @@ async fn snapshots_that_a_sweep_does_not_read_stop_it_until_their_topic_is_forgo
     let deleted = scene.store.path().join("state/deleted-topic");
     fs::create_dir(&deleted).unwrap();
     fs::copy(scene.state().join("1.json"), deleted.join("1.json")).unwrap();
-    scene.refuses(&[], "does not read them: deleted-topic");
+    scene.refuses(&[], "cannot read them: deleted-topic");
     let in_old_cluster = format!("{}@old", scene.topic);
     scene.sweep(&[
         "--forget-topic",
