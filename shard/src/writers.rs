@@ -66,6 +66,8 @@ pub struct HeldDeletions {
     pub count: u64,
     /// Number of features that the topic had before them.
     pub existing: u64,
+    /// Number of those that are within the limit, and only wait for their minute.
+    pub passing: u64,
     /// Ids of the first ones.
     pub ids: Vec<String>,
     /// Digest of all their ids.

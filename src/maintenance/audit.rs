@@ -116,7 +116,7 @@ impl OpenAudit {
         if !unnamed.is_empty() {
             let unnamed = unnamed.into_iter().collect::<Vec<_>>().join(", ");
             let detail = message!(
-                "a sweep with these settings deletes nothing, because further topics use the store: {unnamed}; \
+                "further topics use the store: {unnamed}; a sweep with these settings does not trim them, and deletes nothing if one is gone; \
                  name them here and in the sweep, or let the sweep forget those that were deleted"
             );
             return Err(Fault::configuration(detail).about(Setting::AlsoTopics));

@@ -49,6 +49,8 @@ pub(super) struct WholeInput {
     named: Vec<(String, EventMetadata)>,
     /// Whether the store has a list of the features of the topic.
     has_list: AtomicBool,
+    /// Whether a follower has left deletions waiting.
+    has_hold: AtomicBool,
     /// Is set if the input is refused.
     refusal: OnceLock<Fault>,
 }
@@ -77,6 +79,7 @@ impl WholeInput {
             limit: job.delete_limit,
             named: job.deleted.clone(),
             has_list: AtomicBool::new(false),
+            has_hold: AtomicBool::new(false),
             refusal: OnceLock::new(),
         }
     }
@@ -169,12 +172,11 @@ impl WholeInput {
         ))
     }
 
-    /// Returns a public column that each published feature had, and that no feature of a file has.
+    /// Returns a public column that each published feature had, and that no feature of the input has.
     fn lacking_column(&self) -> Option<String> {
         let survey = self.survey.as_ref()?.lock();
-        if survey.common.is_none() || self.columns.has_types() {
-            return None;
-        }
+        // An empty input has no columns to compare.
+        survey.common.as_ref()?;
         let choice = self.columns.ledger.choice(false);
         survey.lacking.iter().find(|name| choice.has(name)).cloned()
     }
@@ -224,14 +226,14 @@ impl WholeInput {
         counting.await
     }
 
-    /// Lets the file of the writer, which has this `entry`, describe an accepted input. No deletions wait beside that.
+    /// Lets the file of the writer, which has this `entry`, describe an accepted input.
     async fn store_source(&self, entry: WriterEntry) -> Result<(), Fault> {
+        self.has_hold.store(entry.held.is_some(), Ordering::Relaxed);
         let common = self
             .survey
             .as_ref()
             .and_then(|survey| survey.lock().common.take());
         let change = |entry: &mut WriterEntry| {
-            entry.held = None;
             entry.common_columns = common.iter().flatten().cloned().collect();
             if let [_, Some(name)] = &self.databases {
                 entry.database = Some(name.clone());
@@ -260,8 +262,8 @@ impl WholeInput {
         // First, so that the features are not also missing.
         let named_ids = delete_named(topic, &self.named, tally).await?;
         check_whole(report, self.has_unknown_ids(report), missing_pages)?;
-        // An empty input would delete everything. A limit shows that the caller has considered that. With the
-        // default one, an empty table has passed the judgement only if the topic is empty too.
+        // An empty input would delete everything. A limit shows that the caller has considered that, and a
+        // database is believed.
         if report.read == 0 && self.limit == DeleteLimit::default() && !self.columns.has_types() {
             return Err(without_features());
         }
@@ -288,6 +290,13 @@ impl WholeInput {
                 forget_deleted(&topic.store, &ids).await?;
             }
             delete_missing(topic, ids, tally).await?;
+        }
+        if self.has_hold.load(Ordering::Relaxed) {
+            topic
+                .topic_writer
+                .file
+                .update(|entry| entry.held = None)
+                .await?;
         }
 
         // In a plain topic, the next whole input needs the list. A state takes its place.

@@ -37,7 +37,7 @@ const COMMANDS: [Brief; 28] = [
     ("push", "Make a table the next release of a dataset", &[
         "files", "store: Directory or bucket of the dataset", "topic: Name, or URL: STORE/releases/NAME/", "id_property",
         "all_tables: Take all tables of the input", "describe: Include metadata and QGIS styles",
-        "columns: Release only these columns", "changes: Take the input as upserts", "max_delete: Refuse more deletions [default: 10%]",
+        "columns: Release only these columns", "changes: Take the input as upserts", "max_delete: Refuse more deletions [default: about 10%]",
         "allow_schema_change: Accept a lost or retyped column", "dry_run: Only count the changes",
         "pages: Give the dataset a web page",
     ]),

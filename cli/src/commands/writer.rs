@@ -56,7 +56,8 @@ pub(crate) async fn run(args: WriterArgs) -> Result<ExitCode, Failure> {
             "is waiting"
         };
         output::line(&format!(
-            "the deletion of {count} of {existing} features, such as {ids:?}, {state}"
+            "the deletion of {count} of {} features, such as {ids:?}, {state}",
+            existing.max(count)
         ));
     }
     Ok(ExitCode::SUCCESS)

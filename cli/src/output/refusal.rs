@@ -68,7 +68,7 @@ fn purpose(option: &str) -> &'static str {
         "--store" => "names the store",
         "--dataset" => "names the dataset",
         "--topic" => "names the topic or dataset",
-        "--also-topic" => "adds a topic to the sweep",
+        "--also-topic" => "lets the sweep trim a topic",
         "--forget-topic" => "forgets a topic that was deleted",
         "--generation" => "names the generation of the copies",
         "--existing overwrite" => "replaces a copy that exists",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use geoclaim_common::{Fault, clock::Stopwatch};
 use geoclaim_consumer::ConsumeSettings;
-use geoclaim_geometry::extent::LongEdges;
+
 use geoclaim_producer::publish::table::unfit_problem;
 use geoclaim_shard::plumbing::{NoticeList, Worker};
 use geoclaim_table::{RowSort, SortedBatches};
@@ -51,8 +51,6 @@ impl PushJob {
     /// release, value by value.
     #[inline(never)]
     fn boxed_preview(mut self, detail: DiffDetail) -> JobFuture<PushPreview> {
-        // A comparison does not depend on the direction of an edge.
-        self.settings.measure.long_edges = LongEdges::Suspect;
         Box::pin(async move {
             let started = Stopwatch::start();
             let handler = self.connection.notice_handler();

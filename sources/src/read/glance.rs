@@ -1,6 +1,6 @@
 //! Finds the id of a body without measuring it.
 
-use geoclaim_geometry::geojson::{Cursor, GeoJsonType, MemberRanges};
+use geoclaim_geometry::geojson::{Cursor, GeoJsonType, MemberRanges, member};
 use serde::de::IgnoredAny;
 
 use super::RawBody;
@@ -44,9 +44,12 @@ impl RawBody {
         rule.feature_id(body, &members, self.place.index).ok()
     }
 
-    /// Returns the id of a body that cannot be published. Text that is no JSON has none, because it can hide further features.
+    /// Returns the id of a body that cannot be published. Only a feature in valid JSON has one: other text can
+    /// hide further features, or stand for them, as the error of a service does.
     pub fn id_of_rejected(&self, rule: &IdRule) -> Option<Box<str>> {
         serde_json::from_slice::<IgnoredAny>(&self.bytes).ok()?;
+        member(&self.bytes, 0..self.bytes.len(), "type")
+            .filter(|kind| self.bytes[kind.clone()] == *br#""Feature""#)?;
         self.id_at_a_glance(rule).map(String::into_boxed_str)
     }
 }
@@ -79,12 +82,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_rejected_body_that_is_one_json_value_has_an_id() {
+    fn only_a_rejected_body_that_is_one_feature_has_an_id() {
         for (text, id) in [
             (
                 r#"{"type":"Feature","id":7,"geometry":{"type":"Point"}}"#,
                 Some("7"),
             ),
+            (r#"{"id":"too_many_requests"}"#, None),
             (
                 r#"{"type":"Feature","id":7,"geometry":null}{"type":"Feature","id":8}"#,
                 None,

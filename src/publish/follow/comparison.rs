@@ -45,8 +45,8 @@ impl TableRounds {
         let mut columns = TopicColumns::new(&self.job, topic_writer, &entry, stores_early);
         columns.named = Arc::clone(&self.named_columns);
         // The deletions that another follower has held back, or this one before a restart, keep waiting.
-        if entry.held != self.losses.summary() {
-            self.losses = Losses::new(self.job.delete_limit, entry.held.as_ref());
+        if entry.held.as_ref().map(|held| held.digest.clone()) != self.losses.digest() {
+            self.losses = Losses::new(self.job.delete_limit, entry.held);
         }
 
         let list = open_list(&self.table).await?;

@@ -48,7 +48,7 @@ impl TableRounds {
         view.list
             .forget_gone(|id| check_id("", id, limits::FEATURE_ID_BYTES).is_err());
 
-        self.losses.retain(|id| view.is_gone(id));
+        let returned = self.losses.note_returns(view.size, |id| view.is_gone(id));
         let gone = view.list.gone().iter().chain(view.lost_geometries.keys());
         let new_ids: Vec<_> = gone.filter(|id| !self.losses.has(id)).cloned().collect();
         let rule = self.losses.rule;
@@ -57,15 +57,15 @@ impl TableRounds {
                 |id: String| Ok((id.clone(), rule.counts(features.peek(&id)?.has_geometry)));
             new_ids.into_iter().map(weigh).collect()
         });
-        let ordinary = self.losses.add(weighing.await?, view.size);
+        let ordinary = self.losses.add(weighing.await?, view.size + returned);
         self.delete(view, ordinary).await?;
 
         let confirmed = entry.confirmed_deletions();
         let size = self.table_size(view).await?;
-        let due = self.losses.due(size, confirmed);
+        let (due, ids) = self.losses.due(size, confirmed);
         if !due.is_empty() {
-            self.delete(view, due).await?;
-            self.losses.retain(|id| view.is_gone(id));
+            self.delete(view, ids).await?;
+            self.losses.remove(&due);
         } else if let (Some(confirmed), false) = (confirmed, self.losses.is_empty()) {
             tracing::warn!(
                 confirmed,
@@ -73,7 +73,7 @@ impl TableRounds {
             );
         }
 
-        let held = self.losses.summary();
+        let held = self.losses.summary(size);
         if held != entry.held || confirmed.is_some() {
             let storing = self.topic.topic_writer.file.update(|stored| {
                 stored.held.clone_from(&held);

@@ -24,10 +24,12 @@ const NAMED: usize = 10;
 
 #[derive(Debug)]
 struct Loss {
-    /// Size of the table before it.
+    /// Size of the table before it, with the rows of earlier losses that have returned since. These are no growth.
     before: u64,
     /// Number of its ids that count, and whose rows are still gone.
     gone: u64,
+    /// Number of those that an earlier follower has found within the limit, in losses of their own.
+    passing: u64,
     since_return: Stopwatch,
 }
 
@@ -40,21 +42,20 @@ pub(super) struct Losses {
     /// By their numbers, so the oldest comes first.
     losses: BTreeMap<u64, Loss>,
     digest: i64,
-    /// Size of the table before the losses of an earlier follower, until a round has found their ids.
-    inherited: Option<u64>,
+    /// What an earlier follower has stored, until a round has found the ids.
+    inherited: Option<HeldDeletions>,
 }
 
 impl Losses {
     /// Continues with what the file of the writer has. That lacks the ids, so all that the next round finds gone is one loss.
-    pub(super) fn new(limit: DeleteLimit, held: Option<&HeldDeletions>) -> Self {
+    pub(super) fn new(limit: DeleteLimit, held: Option<HeldDeletions>) -> Self {
         let is_database = true;
-        let held = held.filter(|_| limit != DeleteLimit::Percent(100.0));
         Self {
             rule: DeleteRule::new(limit, is_database),
             waiting: HashMap::new(),
             losses: BTreeMap::new(),
             digest: 0,
-            inherited: held.map(|held| held.existing),
+            inherited: held.filter(|_| limit != DeleteLimit::Percent(100.0)),
         }
     }
 
@@ -76,24 +77,45 @@ impl Losses {
         self.waiting.contains_key(id)
     }
 
-    /// Forgets the ids that no longer wait, and restarts the minute of their losses.
-    pub(super) fn retain(&mut self, is_gone: impl Fn(&str) -> bool) {
+    /// Forgets the ids whose rows have returned to a table of this size, and returns the number of those that count.
+    /// Each restarts the minute of its loss, and that of each later one that does not pass yet.
+    pub(super) fn note_returns(&mut self, size: u64, is_gone: impl Fn(&str) -> bool) -> u64 {
+        let mut returns = BTreeMap::<u64, u64>::new();
         for (id, (number, counts)) in self.waiting.extract_if(|id, _| !is_gone(id)) {
             self.digest = self.digest.wrapping_sub(number_of(id.as_bytes()));
-            if let Some(loss) = self.losses.get_mut(&number) {
-                loss.gone -= u64::from(counts);
+            *returns.entry(number).or_default() += u64::from(counts);
+        }
+
+        let mut earlier = 0;
+        for (number, loss) in &mut self.losses {
+            let own = returns.get(number);
+            if own.is_some() || (earlier > 0 && !self.rule.allows(loss.turnover(size))) {
                 loss.since_return = Stopwatch::start();
             }
+            loss.before += earlier;
+            loss.gone -= own.unwrap_or(&0);
+            earlier += own.unwrap_or(&0);
         }
 
         // Rows that do not count wait only beside those that do.
-        self.losses.retain(|_, loss| loss.gone > 0);
+        let ended = self.losses.iter().filter(|(_, loss)| loss.gone == 0);
+        self.remove(&ended.map(|(number, _)| *number).collect());
+        earlier
+    }
+
+    /// Forgets the losses with these numbers.
+    pub(super) fn remove(&mut self, numbers: &BTreeSet<u64>) {
+        if numbers.is_empty() {
+            return;
+        }
+        self.losses.retain(|number, _| !numbers.contains(number));
         for (id, _) in self
             .waiting
-            .extract_if(|_, (number, _)| !self.losses.contains_key(number))
+            .extract_if(|_, (number, _)| numbers.contains(number))
         {
             self.digest = self.digest.wrapping_sub(number_of(id.as_bytes()));
         }
+        self.waiting.shrink_to(2 * self.waiting.len());
     }
 
     /// Takes the ids that a round has newly found gone, each with whether it counts, and the size of the table `before`
@@ -107,8 +129,9 @@ impl Losses {
 
         let number = self.losses.last_key_value().map_or(0, |(last, _)| last + 1);
         let loss = Loss {
-            before: inherited.unwrap_or(before),
+            before: inherited.as_ref().map_or(before, |held| held.existing),
             gone,
+            passing: inherited.map_or(0, |held| held.passing),
             since_return: Stopwatch::start(),
         };
         self.losses.insert(number, loss);
@@ -119,9 +142,9 @@ impl Losses {
         Vec::new()
     }
 
-    /// Returns the ids that may be deleted from a table of this size. The number that a person has `confirmed` covers
-    /// the oldest losses that fit into it.
-    pub(super) fn due(&self, size: u64, confirmed: Option<u64>) -> Vec<String> {
+    /// Returns the numbers and the ids of the losses that may be sent for a table of this size. The count that a person has
+    /// `confirmed` covers the oldest ones that fit into it.
+    pub(super) fn due(&self, size: u64, confirmed: Option<u64>) -> (BTreeSet<u64>, Vec<String>) {
         let most = confirmed.map_or(0, |count| count + FEW_FEATURES);
         let mut total = 0;
         let mut due = BTreeSet::new();
@@ -129,30 +152,41 @@ impl Losses {
             total += loss.gone;
             let is_calm = loss.since_return.elapsed() >= CALM / *TEST_SPEED;
             if total <= most || (is_calm && self.rule.allows(loss.turnover(size))) {
-                due.insert(number);
+                due.insert(*number);
             }
         }
-        if due.is_empty() {
-            return Vec::new();
+        let mut ids = Vec::new();
+        if !due.is_empty() {
+            let waiting = self
+                .waiting
+                .iter()
+                .filter(|(_, (number, _))| due.contains(number));
+            ids.extend(waiting.map(|(id, _)| id.clone()));
         }
-        let waiting = self.waiting.iter();
-        waiting
-            .filter(|(_, (number, _))| due.contains(number))
-            .map(|(id, _)| id.clone())
-            .collect()
+        (due, ids)
     }
 
-    /// Returns what waits; `None` if nothing does.
-    pub(super) fn summary(&self) -> Option<HeldDeletions> {
+    /// Returns the digest of the waiting ids; `None` if there are none.
+    pub(super) fn digest(&self) -> Option<String> {
+        (!self.is_empty()).then(|| self.digest.to_string())
+    }
+
+    /// Returns what waits in a table of this size; `None` if nothing does.
+    pub(super) fn summary(&self, size: u64) -> Option<HeldDeletions> {
         let before = self.losses.values().map(|loss| loss.before).max()?;
+        let passing = self
+            .losses
+            .values()
+            .filter(|loss| self.rule.allows(loss.turnover(size)));
         let count = self.counted();
         let mut ids: Vec<_> = self.waiting.keys().take(NAMED).cloned().collect();
         ids.sort_unstable();
         Some(HeldDeletions {
             count,
-            existing: before.max(count),
+            existing: before,
+            passing: passing.map(|loss| loss.gone).sum(),
             ids,
-            digest: self.digest.to_string(),
+            digest: self.digest()?,
         })
     }
 
@@ -160,8 +194,8 @@ impl Losses {
     pub(super) fn cause(&self, size: u64, topic: &str) -> Option<(Fault, bool)> {
         let HeldDeletions {
             count, existing, ..
-        } = self.summary()?;
-        let lacks = format!("the table lacks {count} of {existing}");
+        } = self.summary(size)?;
+        let lacks = format!("the table lacks {count} of {}", existing.max(count));
         let confirming = format!(
             "run geoclaim writer --topic {topic} --confirm-deletions with the connection options of this job"
         );
@@ -188,11 +222,9 @@ impl Losses {
 impl Loss {
     /// Compares the table before it with its present size. So later deletions count against it.
     fn turnover(&self, size: u64) -> Turnover {
-        let before = self.before;
-        let gone = self.gone;
         Turnover {
-            before,
-            gone,
+            before: self.before,
+            gone: self.gone.saturating_sub(self.passing),
             after: size,
         }
     }
@@ -224,7 +256,7 @@ mod tests {
     }
 
     fn due(losses: &Losses, size: u64, confirmed: Option<u64>) -> Vec<String> {
-        let mut due = losses.due(size, confirmed);
+        let (_, mut due) = losses.due(size, confirmed);
         due.sort();
         due
     }
@@ -243,7 +275,7 @@ mod tests {
         let mut losses = with_loss(0..300, 400);
         sleep(2 * CALM).await;
 
-        losses.retain(|id| id < "0020");
+        losses.note_returns(100, |id| id < "0020");
         sleep(CALM / 2).await;
         assert_eq!(due(&losses, 380, None), ids(0..0));
 
@@ -258,7 +290,7 @@ mod tests {
         assert_eq!(lose(&mut losses, 600..610, 400), ids(600..610));
         lose(&mut losses, 700..720, 390);
         sleep(CALM / 2).await;
-        losses.retain(|id| id != "0000");
+        losses.note_returns(370, |id| id != "0000");
         sleep(CALM / 2).await;
 
         assert_eq!(due(&losses, 371, None), ids(700..720));
@@ -274,6 +306,43 @@ mod tests {
         assert_eq!(due(&losses, 1_800, None), ids(0..50));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_reload_of_a_table_that_was_emptied_in_steps_removes_nothing() {
+        let mut losses = Losses::new(DeleteLimit::default(), None);
+        for part in 0..10 {
+            lose(
+                &mut losses,
+                100 * part..100 * (part + 1),
+                u64::from(1_000 - 100 * part),
+            );
+        }
+
+        for size in (100..1_000).step_by(100) {
+            sleep(CALM / 2).await;
+            losses.note_returns(size - 100, |id| id.parse::<u64>().unwrap() >= size);
+
+            assert_eq!(due(&losses, size, None), ids(0..0), "{size}");
+            if size < 900 {
+                sleep(2 * CALM).await;
+                assert_eq!(due(&losses, size, None), ids(0..0), "a crash at {size}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn losses_that_would_pass_do_so_after_a_restart() {
+        let mut losses = Losses::new(DeleteLimit::default(), None);
+        for part in 0..6 {
+            lose(&mut losses, 15 * part..15 * (part + 1), 100);
+        }
+
+        let mut losses = Losses::new(DeleteLimit::default(), losses.summary(100));
+        lose(&mut losses, 0..105, 100);
+        sleep(CALM).await;
+
+        assert_eq!(due(&losses, 100, None), ids(0..105));
+    }
+
     #[test]
     fn a_confirmation_covers_the_oldest_losses_up_to_its_count_and_ten_more() {
         let mut losses = with_loss(0..100, 400);
@@ -286,10 +355,10 @@ mod tests {
 
     #[test]
     fn after_a_restart_even_the_last_rows_of_a_reload_wait_unless_the_limit_is_all() {
-        let held = with_loss(0..300, 400).summary();
+        let held = with_loss(0..300, 400).summary(100);
 
         for (limit, sent) in [("10%", 0..0), ("100%", 0..3)] {
-            let mut losses = Losses::new(limit.parse().unwrap(), held.as_ref());
+            let mut losses = Losses::new(limit.parse().unwrap(), held.clone());
 
             assert_eq!(lose(&mut losses, 0..3, 400), ids(sent), "{limit}");
         }
@@ -306,10 +375,10 @@ mod tests {
             80,
         );
 
-        losses.retain(|id| id >= "0040");
+        losses.note_returns(60, |id| id >= "0040");
 
         assert_eq!(
-            (losses.len(), losses.digest, losses.summary()),
+            (losses.len(), losses.digest, losses.summary(100)),
             (0, 0, None)
         );
     }

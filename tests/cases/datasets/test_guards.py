@@ -1,5 +1,6 @@
 """A push is all or nothing."""
 
+import json
 from pathlib import Path
 
 import pytest

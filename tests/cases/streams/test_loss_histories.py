@@ -26,7 +26,12 @@ class Model:
         gone, before = self.rows - rows, len(self.rows)
         self.rows = rows
         self.region |= rows
-        self.losses = [(ids - rows, size) for ids, size in self.losses if ids - rows]
+        # A row that returns was a part of the table before each later loss.
+        losses, returned = [], 0
+        for ids, size in self.losses:
+            losses += [(ids - rows, size + returned)] if ids - rows else []
+            returned += len(ids & rows)
+        self.losses, before = losses, before + returned
         if len(gone) > 10 and len(gone) > before / 100:
             self.losses.append((gone, before))
         else:

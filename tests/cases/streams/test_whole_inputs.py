@@ -113,14 +113,20 @@ def test_a_rejected_feature_with_an_id_stays_and_stops_no_deletion(topic):
 
 @pytest.mark.parametrize(
     ("row", "options", "left"),
-    [("0,POINT(x)", [], 4), ("0,POINT(x)", ["--id=index"], 5), (",POINT(x)", [], 5), ("0,POINT(1 947)", ["--id=index"], 4)],
+    [
+        ("0,POINT(x)\n", [], 4),
+        ("0,POINT(1", [], 5),
+        (",POINT(x)\n", [], 5),
+        ("0,POINT(x)\n", ["--id=index"], 5),
+        ("0,POINT(1 947)\n", ["--id=index"], 4),
+    ],
 )
 def test_a_rejected_row_stops_the_deletions_unless_its_id_is_certain(local, row, options, left):
     path = local.program.folder / "rows.csv"
     rows = [f"{number},POINT(1 1)" for number in range(5)]
     path.write_text("\n".join(["id,wkt", *rows]))
     local.program.run("publish", path, "--delete-missing", *options)
-    path.write_text("\n".join(["id,wkt", *rows[1:4], row] if options else ["id,wkt", rows[1], row, *rows[2:4]]))
+    path.write_text("\n".join(["id,wkt", *rows[1:4], row]))
 
     local.program.run("publish", path, "--delete-missing", *options, code=1)
 

@@ -233,13 +233,8 @@ fn a_sweep_wants_every_topic_that_has_published_to_its_store() {
         0
     );
     local.place.env.pop();
-    refused(&local, &local.sweep(&["--delete"]), &other);
+    assert_eq!(local.sweep(&[]).code(), 0);
     assert_eq!(local.sweep(&["--delete", "--also-topic", &other]).code(), 0);
-    refused(
-        &local,
-        &local.sweep(&["--delete"]),
-        "forget topics that were deleted",
-    );
     let forgotten = local.sweep(&["--delete", "--forget-topic", &other]);
     assert!(
         forgotten.code() == 2 && forgotten.stderr.contains("it exists at"),

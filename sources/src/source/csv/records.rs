@@ -167,8 +167,7 @@ impl CsvRecords {
 
         let cell_count = cells.len();
         let column_count = self.layout.names.len();
-        let is_last = self.ahead.is_empty();
-        let is_cut = is_last && !self.reader.get_ref().ends_with_line_break;
+
         let row_width = self.layout.row_width;
         let widest = if self.withholds {
             row_width
@@ -177,7 +176,7 @@ impl CsvRecords {
         };
         // Some programs leave out the empty cells at the end of a row.
         let advice = if cell_count < column_count
-            && (is_cut || !self.layout.geometry.is_within(cell_count))
+            && (self.may_be_cut() || !self.layout.geometry.is_within(cell_count))
         {
             "check that the file is whole, and remove any note below the table"
         } else if filled_width(&cells) > column_count || cell_count > widest {
@@ -191,5 +190,10 @@ impl CsvRecords {
         Ok(Some(Err(message!(
             "it has {cell_count} values, and the header {column_count}; hint: {advice}"
         ))))
+    }
+
+    /// Returns whether the current row is the last one, and lacks its line break.
+    pub(super) fn may_be_cut(&self) -> bool {
+        self.ahead.is_empty() && !self.reader.get_ref().ends_with_line_break
     }
 }

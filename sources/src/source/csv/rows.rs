@@ -60,7 +60,8 @@ impl CsvRowReading {
                 Err(problem) => (None, problem.to_message()),
             };
             let problem = message!("line {}: {problem}", records.line());
-            writer.reject(id, problem)?;
+            // A cut row stands for all that has followed it.
+            writer.reject(id.filter(|_| !records.may_be_cut()), problem)?;
         }
         Ok(())
     }

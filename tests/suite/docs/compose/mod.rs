@@ -93,7 +93,7 @@ fn the_services_fill_their_copies_and_sweep_after_a_load_test() {
         assert!(ids.iter().any(|id| id.starts_with("load")), "{ids:?}");
     }
 
-    // The default topic of the dead letters needs no option. Any other topic does.
+    // The default topic of the dead letters needs no option. An audit names any other topic, and a sweep reads it.
     compose.run_on_host(0, "consume -e --aoi=0,0,1,1 --sink stdout: --group compose --dead-letter-topic geoclaim-features.dead-letters");
     compose.run_on_host(0, "publish --delete a --topic compose-other --create-topic");
     let audit = compose.run_on_host(1, &format!("audit {TABLES}")).stdout;
@@ -101,15 +101,8 @@ fn the_services_fill_their_copies_and_sweep_after_a_load_test() {
         audit.contains("further topics use the store: compose-other"),
         "{audit}"
     );
+    compose.run_on_host(0, &format!("sweep {TABLES}"));
     compose.run_on_host(0, &format!("sweep --also-topic compose-other {TABLES}"));
-    sweep.write(b"\n");
-    let ended = sweep.wait();
-    assert_eq!(ended.code(), 1);
-    assert!(
-        ended.stderr.contains("does not read them: compose-other"),
-        "{}",
-        ended.stderr
-    );
 }
 
 fn send_to_the_listener(compose: &ComposeDeployment) {
