@@ -345,6 +345,7 @@ impl Deadline {
 
     fn unpublished(&self, problem: Message) -> Box<UnpublishedEvent> {
         Box::new(UnpublishedEvent {
+            rejected_id: None,
             problem: Problem {
                 source: SOURCE.to_owned(),
                 place: self.location,

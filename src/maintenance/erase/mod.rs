@@ -20,11 +20,7 @@ mod records;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use geoclaim_common::{
-    Fault, FaultKind, Message, Setting, Spool, ToMessage,
-    retention::{states, topics},
-    store::Store,
-};
+use geoclaim_common::{Fault, FaultKind, Message, Setting, Spool, ToMessage, store::Store};
 #[cfg(feature = "kafka")]
 use geoclaim_producer::sweep::SweepSettings;
 use geoclaim_shard::{

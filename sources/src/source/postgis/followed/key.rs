@@ -132,7 +132,10 @@ mod tests {
             (vec![1, 0], true, "a%2Fb/5"),
             (vec![1, 2], false, "a%2Fb/true"),
         ] {
-            assert_eq!(feature_id(&columns, &cells, is_named), expected);
+            assert_eq!(
+                feature_id(&columns, &cells, is_named).unwrap_or_default(),
+                expected
+            );
         }
     }
 }
