@@ -16,9 +16,9 @@ def local(program):
 @pytest.mark.parametrize("place", ALL_PLACES)
 def test_a_file_without_a_column_needs_an_option(program, place):
     topic = JudgedTopic(program, place)
-    topic.whole(points(range(100), depth=4, name="well"))
+    topic.whole(points(range(100), depth=4, kind="well"))
     before = topic.written()
-    trees = points(range(150), name="tree")
+    trees = points(range(150), kind="tree")
 
     for wrong in [trees, points(range(100))]:
         topic.whole(wrong, code=1).says('lacks the column "depth"', "nothing was sent", "--allow-schema-change")

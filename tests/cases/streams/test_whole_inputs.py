@@ -82,11 +82,11 @@ def test_equal_repeats_pass(topic):
     assert topic.table() == table_from(tiles)
 
 
-@pytest.mark.parametrize(("existing", "most"), [(3, 1), (2, 1), (15, 7), (50, 10), (300, 30)])
+@pytest.mark.parametrize(("existing", "most"), [(3, 1), (4, 2), (15, 7), (50, 10), (300, 30)])
 def test_the_default_limit(local, existing, most):
     local.whole(points(range(existing)))
 
-    local.whole(points(range(most + 1, existing)) or points(["other"]), code=1).says(f"lacks {most + 1} of {existing}")
+    local.whole(points(range(most + 1, existing)), code=1).says(f"lacks {most + 1} of {existing}")
     local.whole(points(range(most, existing)))
 
     assert local.table() == table_from(points(range(most, existing)))
