@@ -322,7 +322,7 @@ def test_a_system_for_pulls_does_not_concern_a_consumer(program):
 def test_the_guide_goes_from_the_table_to_a_region(program, first_command):
     zones, region = Zones("SELECT"), Zones("SELECT")
     role = f"reader_{zones.name}"
-    [table, stations, edit, _] = blocks("guides/follow-a-table.md", "sql")
+    [table, stations, edit, *_] = blocks("guides/follow-a-table.md", "sql")
     [publish, consume] = blocks("guides/follow-a-table.md", "sh")[first_command:][:2]
 
     @contextlib.contextmanager
