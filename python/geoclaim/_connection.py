@@ -740,7 +740,7 @@ class Connection:
                 A frame that was read keeps its ids.
             delete_missing: Declare that `data` is the whole topic, and delete the features that it does not have.
             max_delete: Send nothing if more features than this are missing or have lost their geometry: a number, or a
-                percentage such as `"10%"`. Default: about a tenth, or ten; new rows make up for those of a database table.
+                percentage such as `"10%"`. Default: ten, or a tenth; a database table may replace up to half of its rows.
             create_topic: Create a Kafka topic that does not exist.
             partitions: Number of partitions of such a topic.
             resend: Also send unchanged features.

@@ -13,6 +13,7 @@ pub use crate::{
     base::{
         area_reader::{AreaReader, begins_like_wkt, unreadable_areas},
         boxed::{BoxedJob, Shutdown, forward_shutdown},
+        delete_limit::{DeleteLimit, DeleteRule, FEW_FEATURES, Turnover},
         number::{number_of, shortened},
         refusal::run_until_refused,
         selection::{Selection, handle::WantedSelection},
@@ -49,7 +50,6 @@ pub use crate::{
     },
     publishers::{
         cleaner::{clean_local, with_cleaner},
-        delete_limit::{DeleteLimit, DeleteRule, FEW_FEATURES, Turnover},
         input_sameness::InputSameness,
         lease::PublishLease,
         upkeep::Upkeep,

@@ -122,7 +122,7 @@ impl WholeInput {
             .filter(|_| all.existing > FEW_FEATURES)
         {
             let cause = format!("it lacks the column {column:?}, which each published feature has");
-            let hint = "check that it is the right file, or allow this";
+            let hint = "check that it is the right input, or allow this";
             return Ok(Some(refused(&cause, hint).about(Setting::SchemaChange)));
         }
 

@@ -46,14 +46,17 @@ pub(crate) async fn run(args: WriterArgs) -> Result<ExitCode, Failure> {
     if let Some(HeldDeletions {
         count,
         existing,
+        passing,
         ids,
         ..
     }) = &entry.held
     {
         let state = if entry.confirmed_deletions() >= Some(*count) {
             "is confirmed, and the follower's next round sends it"
+        } else if passing == count {
+            "is waiting until no row has returned for a minute"
         } else {
-            "is waiting"
+            "is waiting for its rows to return, or for --confirm-deletions"
         };
         output::line(&format!(
             "the deletion of {count} of {} features, such as {ids:?}, {state}",

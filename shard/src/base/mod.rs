@@ -3,6 +3,7 @@
 pub(crate) mod area_reader;
 pub(crate) mod areas_file;
 pub(crate) mod boxed;
+pub(crate) mod delete_limit;
 pub(crate) mod number;
 pub(crate) mod owner;
 pub(crate) mod pause;

@@ -15,13 +15,12 @@ use super::{
     topic::span,
 };
 use crate::{
-    base::worker::Worker,
+    base::{delete_limit::DeleteRule, worker::Worker},
     parts::{
         BodyDigests, StateEntry, content_of,
         digests::has_outline,
         sorted::{damaged, failed},
     },
-    publishers::delete_limit::DeleteRule,
 };
 
 /// What is known about a feature of the input.

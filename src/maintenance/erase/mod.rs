@@ -133,7 +133,7 @@ impl EraseJob {
         let mut erased = Erased::default();
         if let Some(held) = WriterFile::new(&erasure.store, topic).read().await?.held {
             erased.left.push(message!(
-                "the follower of {topic} holds back the deletion of {} features, which stay in the state; hint: run geoclaim writer --confirm-deletions, and erase again",
+                "the follower of {topic} holds back the deletion of {} features, which stay in the state; hint: if their rows are gone on purpose, run geoclaim writer --topic {topic} --confirm-deletions with these connection options, and erase again",
                 held.count
             ));
         }

@@ -161,7 +161,7 @@ def test_a_confirmation_that_does_not_cover_a_loss_is_dropped_with_a_warning(pro
         follower.wait_for_log("lacks 41 of 80")
 
         assert "confirm them again" in follower.log
-        program.run("writer").answers("41 of 80", "is waiting")
+        program.run("writer").answers("41 of 80", "--confirm-deletions")
         assert follower.stop(code=1)["deleted"] == 0
 
 

@@ -174,7 +174,9 @@ def test_a_template_can_name_the_dead_letters_and_further_topics(program):
     topics.add_dead_letter("zones", f"--dead-letter-topic={letters.format(table='zones')}")
     publish(program, f"{topics.name}-town.trees", padded("a", 3_000))
 
-    program.run("sweep", code=1).says(f"{topics.name}-dead.zones", f"{topics.name}-town.trees")
+    [report] = program.run("sweep", "--report=json").reports
+    assert (report["listed"], report["referenced"]) == (4, 4)
+    program.run("audit", code=1).answers(f"{topics.name}-dead.zones", f"{topics.name}-town.trees")
     # The parcels have no topic for dead letters yet.
     options = [f"--dead-letter-topic={letters}", f"--also-topic={topics.name}-town.{{table}}"]
     [report] = program.run("sweep", *options, "--report=json").reports

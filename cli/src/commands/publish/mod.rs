@@ -187,8 +187,8 @@ struct DeletionArgs {
     delete_missing: bool,
     /// With --delete-missing, send nothing if more features than this are missing or have lost their
     /// geometry: a number, or a percentage such as 10% or 10percent. A follower holds back only its
-    /// deletions. With --tables, repeat it as TABLE=LIMIT to give a table its own limit [default: about
-    /// a tenth, or ten; new rows make up for those of a table]
+    /// deletions. With --tables, repeat it as TABLE=LIMIT to give a table its own limit [default: ten, or a
+    /// tenth; a database table may replace up to half of its rows]
     #[arg(long, value_name = "N|N%", requires = "delete_missing", value_parser = given_limit)]
     max_delete: Vec<GivenLimit>,
     /// With --delete-missing, accept a file that lacks a column which each published feature has

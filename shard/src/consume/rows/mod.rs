@@ -28,10 +28,10 @@ use serde::Serialize;
 use super::{ConsumeJob, GivenSink, verify::complete_state};
 use crate::{
     JobFuture, StateProgress, Verified,
+    base::delete_limit::{DeleteLimit, DeleteRule, Turnover},
     base::worker::Worker,
     notice::NoticeList,
     order::{GroupRepair, has_members},
-    publishers::delete_limit::{DeleteLimit, DeleteRule, Turnover},
     state::{committed_offsets, positions},
 };
 use compare::{RowComparer, RowFindings};

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     identity::joined_id,
-    read::{CrsRule, FOR_THE_OWNER, NoteKind},
+    read::{CrsRule, FOR_THE_OWNER, NoteKind, with_row_id},
     source::{
         Opening,
         gdal::{GeometryConverter, LayerCopy, ShapefileFacts},
@@ -272,6 +272,7 @@ impl LayerRowConverter<'_> {
             writer.keep(kept);
         }
 
+        let is_cut = blob == ValueRef::Null && shape_loss.is_some();
         let geometry = if blob == ValueRef::Null {
             shape_loss.map_or(Ok(None), Err)
         } else {
@@ -288,6 +289,10 @@ impl LayerRowConverter<'_> {
         // The values are written also if the geometry is invalid, so that their warnings are added.
         match (geometry, self.write_values(row, id, writer)) {
             (Ok(geometry), Ok(id)) => writer.end(&id, geometry.as_ref()),
+            // A damaged file is no fault of one row, so it stops all deletions.
+            (Err(problem), _) if is_cut => {
+                writer.reject(None, with_row_id(self.ids.shown(row, key), problem))
+            }
             (Err(problem), _) | (_, Err(problem)) => {
                 writer.reject(self.ids.shown(row, key), problem)
             }

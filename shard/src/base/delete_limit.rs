@@ -118,7 +118,7 @@ impl DeleteRule {
     ) -> Option<&'static str> {
         let is_replaced = gone > before / 2 && after > before / 2;
         (self == Self::Table && is_replaced).then_some(
-            "if a reload has given the rows new keys, give them stable ids, or the regions lose their own values",
+            "if a reload has given the rows new keys, give them stable ids, so that the regions keep their own values; otherwise raise the limit",
         )
     }
 }
