@@ -229,6 +229,7 @@ impl StateFilter {
     }
 
     /// Returns the numbers of the known features that count for a rule.
+    #[cfg_attr(not(feature = "postgis"), allow(dead_code))]
     pub(super) async fn feature_counts(&self, rule: DeleteRule) -> Result<FeatureCounts, Fault> {
         Ok(self.inner.lock().await.features()?.counts_for(rule))
     }

@@ -69,7 +69,8 @@ SUBTLE = """--input-region --accept-page --resend --from-group --from-transactio
 # These concern the events, the target or the process. No reader of a source gets them.
 GENERAL = """--help --version --strict --long-edges --spool --run --inline-limit --encode --patches --envelope --order
     --memory-budget --concurrency --publish-deadline --delete-version --delete-event-id --delete-time --delete-missing
-    --allow-schema-change --create-topic --local --brokers --topic --store --kafka-config --kafka-property --from --log-format --verbose --quiet
+    --allow-schema-change
+    --create-topic --local --brokers --topic --store --kafka-config --kafka-property --from --log-format --verbose --quiet
     --report --env-file --config --metrics --listen --listen-timeout --listen-token-file --listen-without-token
     --writer --follow --interval --all-columns --exit-code --tables --input-schema"""
 
