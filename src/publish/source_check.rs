@@ -10,14 +10,14 @@ use geoclaim_shard::plumbing::{DeleteLimit, DeleteRule, Turnover};
 
 /// The names of the properties of a whole input.
 #[derive(Debug)]
-pub(super) struct ColumnSurvey {
+pub(super) struct PropertyNames {
     /// Those that each published feature had, and no feature of the input so far.
     pub(super) lacking: BTreeSet<String>,
     /// Those that each feature so far has had; `None` before the first one.
     pub(super) common: Option<Vec<String>>,
 }
 
-impl ColumnSurvey {
+impl PropertyNames {
     /// Adds the JSON of the properties of a feature.
     pub(super) fn add(&mut self, properties: &[u8]) {
         let members = str::from_utf8(properties).ok().and_then(members);
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_column_is_common_if_each_feature_has_it_and_lacking_if_none_has() {
-        let mut survey = ColumnSurvey {
+        let mut survey = PropertyNames {
             lacking: ["depth", "name", "note"].map(str::to_owned).into(),
             common: None,
         };

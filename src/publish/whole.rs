@@ -26,7 +26,7 @@ use super::{
     changes::{FilterKind, StateFilter},
     columns::TopicColumns,
     deletions::{BATCH, DeletionTally, delete_missing, delete_named},
-    source_check::{ColumnSurvey, check_database},
+    source_check::{PropertyNames, check_database},
     topic::OpenTopic,
 };
 
@@ -42,7 +42,7 @@ pub(super) struct WholeInput {
     /// Names of the database that the topic is of, and of that of the input.
     databases: [Option<String>; 2],
     /// `None` for a table, which has a name of its own as the writer.
-    survey: Option<Mutex<ColumnSurvey>>,
+    survey: Option<Mutex<PropertyNames>>,
     /// Ids of the rejected rows, as far as they are known. Their features stay as they are.
     rejected_ids: OnceLock<Vec<String>>,
     /// The deletions that the caller has named.
@@ -65,7 +65,7 @@ impl WholeInput {
     ) -> Self {
         let mut lacking = entry.common_columns.clone();
         lacking.retain(|_| !job.allows_schema_change);
-        let survey = ColumnSurvey {
+        let survey = PropertyNames {
             lacking,
             common: None,
         };

@@ -10,7 +10,7 @@ use geoclaim_shard::plumbing::{DeleteRule, span};
 
 use super::{
     TableRounds,
-    losses::Losses,
+    losses::WaitingLosses,
     open::open_list,
     view::{Comparison, ROUTINE, RecordCount, TableView},
 };
@@ -46,7 +46,7 @@ impl TableRounds {
         columns.named = Arc::clone(&self.named_columns);
         // The deletions that another follower has held back, or this one before a restart, keep waiting.
         if entry.held.as_ref().map(|held| held.digest.clone()) != self.losses.digest() {
-            self.losses = Losses::new(self.job.delete_limit, entry.held);
+            self.losses = WaitingLosses::new(self.job.delete_limit, entry.held);
         }
 
         let list = open_list(&self.table).await?;

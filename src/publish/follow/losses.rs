@@ -35,7 +35,7 @@ struct Loss {
 
 /// The losses of one table. Its *size* is the number of its rows that count for the rule.
 #[derive(Debug)]
-pub(super) struct Losses {
+pub(super) struct WaitingLosses {
     pub(super) rule: DeleteRule,
     /// For each id, the number of its loss, and whether it counts.
     waiting: HashMap<String, (u64, bool)>,
@@ -46,7 +46,7 @@ pub(super) struct Losses {
     inherited: Option<HeldDeletions>,
 }
 
-impl Losses {
+impl WaitingLosses {
     /// Continues with what the file of the writer has. That lacks the ids, so all that the next round finds gone is one loss.
     pub(super) fn new(limit: DeleteLimit, held: Option<HeldDeletions>) -> Self {
         let is_database = true;
@@ -242,20 +242,20 @@ mod tests {
         numbers.map(|number| format!("{number:04}")).collect()
     }
 
-    fn lose(losses: &mut Losses, numbers: Range<u32>, before: u64) -> Vec<String> {
+    fn lose(losses: &mut WaitingLosses, numbers: Range<u32>, before: u64) -> Vec<String> {
         losses.add(
             ids(numbers).into_iter().map(|id| (id, true)).collect(),
             before,
         )
     }
 
-    fn with_loss(numbers: Range<u32>, before: u64) -> Losses {
-        let mut losses = Losses::new(DeleteLimit::default(), None);
+    fn with_loss(numbers: Range<u32>, before: u64) -> WaitingLosses {
+        let mut losses = WaitingLosses::new(DeleteLimit::default(), None);
         assert_eq!(lose(&mut losses, numbers, before), ids(0..0));
         losses
     }
 
-    fn due(losses: &Losses, size: u64, confirmed: Option<u64>) -> Vec<String> {
+    fn due(losses: &WaitingLosses, size: u64, confirmed: Option<u64>) -> Vec<String> {
         let (_, mut due) = losses.due(size, confirmed);
         due.sort();
         due
@@ -308,7 +308,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_reload_of_a_table_that_was_emptied_in_steps_removes_nothing() {
-        let mut losses = Losses::new(DeleteLimit::default(), None);
+        let mut losses = WaitingLosses::new(DeleteLimit::default(), None);
         for part in 0..10 {
             lose(
                 &mut losses,
@@ -331,12 +331,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn losses_that_would_pass_do_so_after_a_restart() {
-        let mut losses = Losses::new(DeleteLimit::default(), None);
+        let mut losses = WaitingLosses::new(DeleteLimit::default(), None);
         for part in 0..6 {
             lose(&mut losses, 15 * part..15 * (part + 1), 100);
         }
 
-        let mut losses = Losses::new(DeleteLimit::default(), losses.summary(100));
+        let mut losses = WaitingLosses::new(DeleteLimit::default(), losses.summary(100));
         lose(&mut losses, 0..105, 100);
         sleep(CALM).await;
 
@@ -358,7 +358,7 @@ mod tests {
         let held = with_loss(0..300, 400).summary(100);
 
         for (limit, sent) in [("10%", 0..0), ("100%", 0..3)] {
-            let mut losses = Losses::new(limit.parse().unwrap(), held.clone());
+            let mut losses = WaitingLosses::new(limit.parse().unwrap(), held.clone());
 
             assert_eq!(lose(&mut losses, 0..3, 400), ids(sent), "{limit}");
         }

@@ -35,7 +35,7 @@ use tokio::sync::Mutex;
 
 use super::{PublishJob, topic::OpenTopic};
 use crate::Notice;
-use losses::Losses;
+use losses::WaitingLosses;
 use pace::{RepeatPause, ScanBudget};
 use shared::SharedResources;
 pub use status::Followed;
@@ -84,7 +84,7 @@ struct TableRounds {
     rejected: HashMap<String, String>,
     /// The undecided columns that a notice has named.
     named_columns: Arc<parking_lot::Mutex<BTreeSet<String>>>,
-    losses: Losses,
+    losses: WaitingLosses,
     status: FollowerStatus,
     /// Number of failures since the last round.
     failures: u32,

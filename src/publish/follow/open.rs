@@ -13,7 +13,7 @@ use geoclaim_shard::{
 };
 
 use super::{
-    FollowerStatus, Losses, RepeatPause, SharedResources, TableRounds,
+    FollowerStatus, RepeatPause, SharedResources, TableRounds, WaitingLosses,
     tables::{TableFollower, TableStart},
 };
 use crate::{
@@ -153,7 +153,7 @@ impl TableRounds {
             row_count: 0,
             since_check: Stopwatch::start(),
             named_columns: Arc::default(),
-            losses: Losses::new(job.delete_limit, None),
+            losses: WaitingLosses::new(job.delete_limit, None),
             job,
             table,
             shared,
