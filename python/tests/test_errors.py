@@ -157,7 +157,10 @@ def test_removals_are_not_published_as_features(topic: geoclaim.Connection, parc
 def test_a_frame_that_was_read_keeps_its_ids(topic: geoclaim.Connection, parcels: geopandas.GeoDataFrame) -> None:
     topic.publish(parcels.assign(id=range(100, 112)), id="parcel_id")
     assert topic.publish(topic.read().to_geopandas(), delete_missing=True).unchanged == 12
-    topic.publish(topic.read().to_geopandas().drop(columns="parcel_id"), delete_missing=True)
+    narrower = topic.read().to_geopandas().drop(columns="parcel_id")
+    with pytest.raises(geoclaim.InputError, match=r'lacks the column "parcel_id".*allow_schema_change='):
+        topic.publish(narrower, delete_missing=True)
+    topic.publish(narrower, delete_missing=True, allow_schema_change=True)
     again = topic.read().to_geopandas()
     assert sorted(map(int, again.index)) == list(range(12))
     assert topic.publish(again, delete_missing=True).unchanged == 12

@@ -103,5 +103,5 @@ def test_the_mistakes_of_a_first_push_are_named(program):
     program.run("push", file, URL, "--id-property=uniqueid", code=1).says('no id in the property "uniqueid"', 'as "UniqueId"')
     assert "--dataset" not in program.run("push", file, f"--store={URL}", code=2).says("as an argument, without --store").said
     program.push(file, URL, "--id-property=UniqueId")
-    program.run("push", file, URL, "--id-property=Name", code=1).says("the options choose other ids")
+    program.run("push", file, URL, "--id-property=Name", "--max-delete=1", code=1).says("the options choose other ids")
     program.run("export", URL, "fires.csv", code=2).says("hint: for CSV or another format")

@@ -56,7 +56,7 @@ def test_a_directory_becomes_a_dataset_and_its_copy_continues(program, file, rel
 def test_the_first_push_is_guarded_by_what_the_topic_has(program):
     unpack("2e0710a")
     towns = FIXTURES / "input/towns.geojsonl"
-    program.run("push", towns, "--local=local", code=1).says("--max-delete")
+    program.run("push", towns, "--local=local", "--max-delete=50%", code=1).says("it lacks")
     assert changes(program.push(towns, "--local=local", "--topic=towns")) == (2, 0, 0)
     # The other topic of the directory is still a stream.
     program.run("publish", FIXTURES / "input/third.geojsonl", "--local=local")

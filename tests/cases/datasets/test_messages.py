@@ -94,4 +94,5 @@ def test_a_first_push_names_its_dataset_and_a_key_that_can_change(dataset: Datas
     again = dataset.program.run(*push, "--topic=numbered", "--resend").says("release 2").said
     assert "created" not in again and "--id-property" not in again
     assert "--id-property" not in dataset.program.run(*push, "--topic=named", "--id-property=name").says("created").said
-    dataset.program.run(*push, "--topic=numbered", "--id-property=name", code=1).says("all its ids are new", "--max-delete")
+    other_ids = ["--topic=numbered", "--id-property=name", "--max-delete=50%"]
+    dataset.program.run(*push, *other_ids, code=1).says("all its ids are new", "--max-delete")

@@ -28,7 +28,7 @@ pub(super) async fn published(name: &str) -> Option<(Connection, TempDir)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sweep_refuses_to_run_without_the_topics_that_a_consumer_writes() {
+async fn a_sweep_finds_the_topics_that_a_consumer_writes() {
     let Some((connection, _folder)) = published("swept").await else {
         return;
     };
@@ -48,12 +48,7 @@ async fn a_sweep_refuses_to_run_without_the_topics_that_a_consumer_writes() {
         let report = sweep.unwrap().run(std::future::pending()).await;
         report.unwrap().report.refused
     };
-    let refused = refusal(&referrers).await.unwrap();
-    assert!(
-        refused.to_string().contains("library-letters")
-            && refused.to_string().contains("library-output"),
-        "{refused}"
-    );
+    assert_eq!(refusal(&referrers).await, None);
     referrers.also_topics = vec!["library-letters".into(), "library-output".into()];
     assert_eq!(refusal(&referrers).await, None);
 }
