@@ -26,7 +26,9 @@ class Lane:
 
 # Cases that only compute yield the processor to those with running jobs, whose leases would run out.
 COMPUTING = Lane("not jobs", workers=2, niceness=6)
-RUNNING_JOBS = Lane("jobs", workers=4, niceness=3)
+RUNNING_JOBS = Lane("jobs", workers=3, niceness=3)
+# Beside the others, a history would need most of its time limit.
+HISTORIES = Lane("", workers=1, niceness=0)
 MODULE = Lane("", workers=1, niceness=3)
 
 
@@ -47,6 +49,10 @@ def files(filters: list[str]) -> list[Path]:
         if not filters or has_load_test or any(start in name for start in starts for name in names):
             chosen.append(file)
     return chosen
+
+
+def has_histories(file: Path) -> bool:
+    return file.parent == FOLDERS["streams"] and file.stem.endswith("_histories")
 
 
 def install_wheel(folder: Path, program: str) -> Path:

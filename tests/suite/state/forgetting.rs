@@ -163,7 +163,7 @@ fn note(site: &Site) -> Option<(PathBuf, Value)> {
     let mut files = files_below(&site.directory.join("bodies")).into_iter();
     files.find_map(|file| {
         let note: Value = serde_json::from_slice(&fs::read(&file).ok()?).ok()?;
-        (note.get("areas").is_some() && note.get("log").is_some()).then_some((file, note))
+        (note.get("areas").is_some() && note.get("clip").is_some()).then_some((file, note))
     })
 }
 
