@@ -25,9 +25,9 @@ class Lane:
 
 
 # Cases that only compute yield the processor to those with running jobs, whose leases would run out.
-COMPUTING = Lane("not jobs", workers=2, niceness=6)
+COMPUTING = Lane("not jobs", workers=2, niceness=5)
 RUNNING_JOBS = Lane("jobs", workers=3, niceness=3)
-# Beside the others, a history would need most of its time limit.
+# Beside the others, a history or a series of restarts would need most of its time limit.
 HISTORIES = Lane("", workers=1, niceness=0)
 MODULE = Lane("", workers=1, niceness=3)
 
@@ -52,7 +52,7 @@ def files(filters: list[str]) -> list[Path]:
 
 
 def has_histories(file: Path) -> bool:
-    return file.parent == FOLDERS["streams"] and file.stem.endswith("_histories")
+    return file.parent == FOLDERS["streams"] and file.stem.endswith(("_histories", "_broker_restarts"))
 
 
 def install_wheel(folder: Path, program: str) -> Path:
