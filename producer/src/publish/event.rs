@@ -124,11 +124,10 @@ impl UnpublishedEvent {
     ) -> Box<Self> {
         trace::fail(span, &cause.problem);
         Box::new(Self {
-            rejected_id: cause
-                .feature_id
-                .as_deref()
-                .filter(|_| !cause.is_failure)
-                .map(str::to_owned),
+            rejected_id: match &cause.feature_id {
+                Some(id) if !cause.is_failure => Some(id.to_string()),
+                _ => None,
+            },
             problem: Problem::of_body(source, cause, has_no_id),
             feature_id: None,
             stop: None,

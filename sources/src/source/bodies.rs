@@ -493,7 +493,7 @@ fn locate_in_table(
                     && rule.columns().iter().all(is_column);
                 ReadProblem {
                     place: raw.place,
-                    feature_id: cause.feature_id.filter(|_| is_of_rule),
+                    feature_id: if is_of_rule { cause.feature_id } else { None },
                     ..cause
                 }
             } else {

@@ -55,7 +55,11 @@ impl WaitingLosses {
             waiting: HashMap::new(),
             losses: BTreeMap::new(),
             digest: 0,
-            inherited: held.filter(|_| limit != DeleteLimit::Percent(100.0)),
+            inherited: if limit == DeleteLimit::Percent(100.0) {
+                None
+            } else {
+                held
+            },
         }
     }
 
@@ -122,8 +126,8 @@ impl WaitingLosses {
     /// that round. Returns them if they are no loss.
     pub(super) fn add(&mut self, ids: Vec<(String, bool)>, before: u64) -> Vec<String> {
         let gone = ids.iter().filter(|(_, counts)| *counts).count() as u64;
-        let inherited = self.inherited.take().filter(|_| gone > 0);
-        if inherited.is_none() && !self.rule.is_loss(gone, before) {
+        let inherited = self.inherited.take();
+        if gone == 0 || (inherited.is_none() && !self.rule.is_loss(gone, before)) {
             return ids.into_iter().map(|(id, _)| id).collect();
         }
 

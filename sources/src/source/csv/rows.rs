@@ -61,7 +61,8 @@ impl CsvRowReading {
             };
             let problem = message!("line {}: {problem}", records.line());
             // A cut row stands for all that has followed it.
-            writer.reject(id.filter(|_| !records.may_be_cut()), problem)?;
+            let id = if records.may_be_cut() { None } else { id };
+            writer.reject(id, problem)?;
         }
         Ok(())
     }
